@@ -118,8 +118,21 @@ pub(crate) fn usable_in(span: Span, subnet: Span) -> u64 {
 pub(crate) fn next_address(free: &[Free]) -> Option<u32> {
     let tier = free.iter().map(|free| free.tier).min()?;
     let end = tier.near_end();
-    let nearest = tier.spans(free, end).into_iter().next()?;
-    Some(end.of(nearest, 1).first)
+    let spans = tier.spans(free, end);
+    let nearest = end.of(*spans.first()?, 1).first;
+    let mut candidates = spans
+        .iter()
+        .map(|span| end.of(*span, 2))
+        .flat_map(|pair| match end {
+            End::Low => [pair.first, pair.last],
+            End::High => [pair.last, pair.first],
+        });
+    // People take an address that ends in .0 for a subnet, so it is used last.
+    Some(
+        candidates
+            .find(|address| !address.is_multiple_of(256))
+            .unwrap_or(nearest),
+    )
 }
 
 /// Returns the largest aligned block of at most `most` addresses in the first of these tiers that has any
@@ -169,6 +182,17 @@ mod tests {
         let both = [inherited[0], free(40, 49, Tier::Original)];
         assert_eq!(next_address(&both), Some(40));
         assert_eq!(next_address(&[]), None);
+    }
+
+    #[test]
+    fn address_that_looks_like_a_subnet_comes_last() {
+        assert_eq!(next_address(&[free(256, 300, Tier::Original)]), Some(257));
+        let skipped = free(256, 256, Tier::Original);
+        assert_eq!(
+            next_address(&[skipped, free(258, 300, Tier::Original)]),
+            Some(258)
+        );
+        assert_eq!(next_address(&[skipped]), Some(256));
     }
 
     #[test]

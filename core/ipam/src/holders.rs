@@ -79,6 +79,12 @@ impl Holders {
         self.own.get(&address)
     }
 
+    /// Returns the addresses in the lists of all hosts, each with its host
+    pub fn addresses(&self) -> impl Iterator<Item = (IpAddr, PeerName)> {
+        let lists = self.lists.iter();
+        lists.flat_map(|(host, list)| list.addresses.iter().map(move |address| (*address, host)))
+    }
+
     /// Returns the addresses of this host that another one lists, each with that host
     pub fn conflicts(&self) -> impl Iterator<Item = (IpAddr, PeerName)> {
         let shared = self.shared.iter();

@@ -29,6 +29,7 @@ mod hostname;
 mod ifname;
 mod ipv6_prefix;
 mod mac;
+mod mac_block;
 mod netns;
 mod network;
 mod path;
@@ -48,6 +49,7 @@ pub use hostname::{Domain, HostName, MAX_LABEL_BYTES, MAX_NAME_BYTES, NameError,
 pub use ifname::{IfName, IfNameError};
 pub use ipv6_prefix::{Ipv6Prefix, Ipv6PrefixError};
 pub use mac::{Mac, MacError};
+pub use mac_block::MacBlock;
 pub use netns::NetnsId;
 pub use network::{NetworkName, NetworkNameError};
 pub use path::PathKind;

@@ -87,6 +87,14 @@ impl Action {
         })
     }
 
+    /// Returns the action that sets the source MAC address
+    pub fn set_source(mac: Mac) -> Self {
+        let masked = [ethernet(mac, Mac::ZERO), ethernet(Mac::BROADCAST, Mac::ZERO)];
+        let mut attributes = Vec::new();
+        AttrWriter::new(&mut attributes).put(OVS_KEY_ATTR_ETHERNET, masked.as_flattened());
+        Self::Other(OVS_ACTION_ATTR_SET_MASKED, attributes)
+    }
+
     fn conntrack_with(fill: impl FnOnce(&mut AttrWriter<'_>)) -> Self {
         let mut attributes = Vec::new();
         fill(&mut AttrWriter::new(&mut attributes));

@@ -76,6 +76,8 @@ pub struct Pattern {
     pub tunnel: Option<TunnelKey>,
     /// Source MAC address
     pub src: Option<Mac>,
+    /// Some bits of the source MAC address, in a pattern without [`Pattern::src`]
+    pub src_bits: Masked<u64>,
     /// Bits of the destination MAC address; see [`Pattern::to`] and [`Pattern::dst`]
     pub dst_bits: Masked<u64>,
     /// VLAN tags
@@ -90,7 +92,7 @@ pub struct Pattern {
     pub arp_sender: Option<Mac>,
     /// Source of IPv4, or the sender's address inside of ARP
     pub ip_src: Masked<u32>,
-    /// Destination of IPv4
+    /// Destination of IPv4, or the target inside of ARP
     pub ip_dst: Masked<u32>,
     /// Source of IPv6
     pub ipv6_src: Masked<u128>,
@@ -146,6 +148,12 @@ impl Pattern {
         (self.dst_bits.mask == Self::WHOLE_MAC).then(|| self.dst())
     }
 
+    /// Returns the source MAC addresses, whichever field has them
+    pub fn sources(&self) -> Masked<u64> {
+        self.src
+            .map_or(self.src_bits, |src| Masked::new(src.to_bits(), Self::WHOLE_MAC))
+    }
+
     /// Returns true if some packet matches both
     pub fn overlaps(&self, other: &Self) -> bool {
         fn agree<T: Eq>(one: Option<T>, other: Option<T>) -> bool {
@@ -154,7 +162,7 @@ impl Pattern {
         self.recirc_id.overlaps(other.recirc_id)
             && agree(self.in_port, other.in_port)
             && agree(self.tunnel, other.tunnel)
-            && agree(self.src, other.src)
+            && self.sources().overlaps(other.sources())
             && self.dst_bits.overlaps(other.dst_bits)
             && self.vlans == other.vlans
             && agree(self.ethertype, other.ethertype)

@@ -16,11 +16,13 @@
 //! the containers. Both must agree on the paths, so the daemon publishes each change of path here and to the
 //! [`Switch`](crate::Switch) together.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use model::{Mac, PathKind, PeerName, ShortId, Vni};
+use model::{Mac, MacBlock, PathKind, PeerName, ShortId, Vni};
 use path::vlan::PeerTags;
 
+use crate::steering::HostDirectory;
 use crate::{Carries, DropReason, FloodedTunnels, MacTable, Routes, Station};
 
 /// Device that the TAP is attached to
@@ -67,6 +69,9 @@ pub struct Forwarding<S> {
     has_fastdp: bool,
     /// Actual state of a bridge; without it, the chosen paths stand for it
     flooded: Option<Arc<FloodedTunnels>>,
+    directory: Arc<HostDirectory>,
+    /// The owners of addresses, by their steering addresses; only a bridge needs them
+    owners: BTreeMap<Mac, ShortId>,
 }
 
 #[derive(Debug, Clone)]
@@ -124,6 +129,8 @@ impl<S> Forwarding<S> {
             neighbors: neighbors.into(),
             routes,
             flooded: None,
+            directory: Arc::default(),
+            owners: BTreeMap::new(),
         }
     }
 
@@ -132,6 +139,39 @@ impl<S> Forwarding<S> {
     pub fn beside(self, flooded: Arc<FloodedTunnels>) -> Self {
         let flooded = Some(flooded);
         Self { flooded, ..self }
+    }
+
+    /// Returns the table that sends requests only to their owners, and multicast only toward its members
+    #[must_use]
+    pub fn steered_by(self, directory: Arc<HostDirectory>) -> Self {
+        let spans = directory.owners.iter().filter(|_span| self.mode == Mode::Bridge);
+        let owners = spans.filter_map(|span| {
+            Some((
+                MacBlock::of(span.host).steering_address(),
+                self.routes.short_id(span.host)?,
+            ))
+        });
+        Self {
+            owners: owners.collect(),
+            directory,
+            ..self
+        }
+    }
+
+    /// Returns true unless the copy with this VNI belongs to a [group](crate::steering::steered_group_of) without a
+    /// member in its direction
+    pub fn is_wanted(&self, group: Option<Mac>, vni: Vni) -> bool {
+        let unwanted = || {
+            let group = group?;
+            let source = self.routes.peer(vni.source())?;
+            let neighbor = self.routes.peer(vni.destination())?;
+            Some(
+                !self
+                    .directory
+                    .leads_to_member(&*self.routes, source, neighbor, group),
+            )
+        };
+        unwanted() != Some(true)
     }
 
     /// Returns the short id of this host
@@ -194,6 +234,20 @@ impl<S> Forwarding<S> {
     ) -> Result<(), DropReason> {
         check(src, dst)?;
         macs.learn(src, Station::Local, tick);
+        if dst == MacBlock::around(dst).steering_address()
+            && let Some(&owner) = self.owners.get(&dst)
+        {
+            // A request of the host itself also goes to the owner's tunnel, if that takes floods.
+            if src != self.own_name.mac()
+                || !self
+                    .flooded
+                    .as_ref()
+                    .is_some_and(|flooded| flooded.contains(owner))
+            {
+                send(Vni::new(self.own, owner), &self.next_hop(owner)?.session);
+            }
+            return Ok(());
+        }
         match macs.lookup(dst) {
             _ if dst.is_group() => {}
             Some(Station::Local) => return Err(DropReason::SamePort),
@@ -264,7 +318,8 @@ impl<S> Forwarding<S> {
                 Inject::Plain
             }
         };
-        if dst.is_group() || macs.lookup(dst) != Some(Station::Local) {
+        let is_steered = || dst == MacBlock::of(self.own_name).steering_address();
+        if dst.is_group() || macs.lookup(dst) != Some(Station::Local) && !is_steered() {
             let by_sleeve = |hop: &Entry<S>| match self.mode {
                 Mode::Tagged => hop.path.is_some() && !hop.has_tunnel_for(false, true),
                 // It does not forward frames of the sleeve to other neighbors.

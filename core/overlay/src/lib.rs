@@ -40,6 +40,7 @@ mod mac_table;
 mod routes;
 #[cfg(test)]
 mod sim;
+pub mod steering;
 mod switch;
 
 pub use announcer::Announcer;
@@ -52,6 +53,6 @@ pub use mac_table::{LearnResult, MacTable, Station};
 pub use routes::{Carries, Path, Routes, Tunnel};
 pub use switch::{
     Admission, Audience, Command, Config, Counters, Decision, DryRun, DryRunInput, DumpedFlow, ECHO, Event,
-    Exit, Guards, Ipv6Guards, Lane, Oversize, Place, PortRole, Refusals, RuleId, SeenFlow, Shortage, Stage,
-    Switch, SwitchOutput, Verdict,
+    Exit, Guards, Ipv6Guards, Lane, Oversize, Place, PortRole, Refusals, RequestSide, RuleId, SeenFlow,
+    Shortage, Stage, Switch, SwitchOutput, Verdict,
 };

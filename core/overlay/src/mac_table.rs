@@ -221,17 +221,17 @@ impl Set {
         })
     }
 
-    /// Returns the entry to replace: an empty one, or the oldest
+    /// Returns the entry to replace: an empty one, or the oldest; those of this host come last
     fn victim(&self, tick: u32) -> (&Entry, u64) {
-        let mut oldest = (&self.0[0], EMPTY, 0);
+        let mut oldest = (&self.0[0], EMPTY, (false, 0));
         for (index, entry) in self.0.iter().enumerate() {
             let word = entry.word.load(SeqCst);
             if word == EMPTY {
                 return (entry, EMPTY);
             }
-            let age = tick.saturating_sub(entry.seen.load(SeqCst));
-            if index == 0 || age > oldest.2 {
-                oldest = (entry, word, age);
+            let rank = (word & LOCAL == 0, tick.saturating_sub(entry.seen.load(SeqCst)));
+            if index == 0 || rank > oldest.2 {
+                oldest = (entry, word, rank);
             }
         }
         (oldest.0, oldest.1)

@@ -34,6 +34,11 @@ pub trait Routes: fmt::Debug + Send + Sync {
     /// Returns the neighbors that this host forwards a flooded frame of `source` to
     fn broadcast(&self, source: PeerName) -> &[PeerName];
 
+    /// Returns true if the tree of `source` may reach `peer` through this one of its [neighbors](Self::broadcast)
+    fn is_behind(&self, _source: PeerName, _neighbor: PeerName, _peer: PeerName) -> bool {
+        true
+    }
+
     /// Returns the frames that fastdp can carry to a neighbor; the sleeve carries the others
     fn tunnel_carries(&self, _neighbor: PeerName) -> Carries {
         Carries::All

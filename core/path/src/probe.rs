@@ -358,6 +358,11 @@ impl PathProbe {
         }
     }
 
+    /// Sets a minimum time between rounds for a host that lacks CPU time; replies may take as much longer
+    pub const fn set_pace(&mut self, pace: Duration) {
+        self.liveness.set_pace(pace);
+    }
+
     fn adapt_interval(&mut self, now: Instant) {
         let idle = self.config.interval.saturating_mul(2);
         let interval = match self.path_use {
@@ -582,13 +587,16 @@ impl PathProbe {
     /// Returns the delay before a ping is repeated, long enough for a late reply
     fn retry_gap(&self) -> Duration {
         let rtt = self.rtt.unwrap_or_default();
-        rtt.saturating_mul(2).max(fraction(self.liveness.interval(), 5))
+        rtt.saturating_mul(2)
+            .max(fraction(self.liveness.interval(), 5))
+            .max(fraction(self.liveness.pace(), 2))
     }
 
     /// Returns the time after which a search probe counts as lost
     fn probe_timeout(&self) -> Duration {
         let rtt = self.rtt.unwrap_or(Duration::from_millis(100));
         rtt.saturating_mul(3)
+            .max(self.liveness.pace())
             .clamp(Duration::from_millis(50), Duration::from_secs(10))
     }
 }

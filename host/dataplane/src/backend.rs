@@ -13,6 +13,7 @@ use model::{IfName, Mac, PeerName, ShortId};
 use netfilter::filter::TunnelGuard;
 use openvswitch_sys::FlowStats;
 use overlay::Capabilities;
+use overlay::steering::{HostDirectory, PortDirectory};
 use service::repairs::Repairs;
 
 use crate::dry_run::{Frame, SwitchDecision};
@@ -29,6 +30,10 @@ pub enum Change {
     Path(PeerName, Option<Path>),
     /// Replaces the topology
     Routes(TopologyRoutes),
+    /// Replaces the addresses and multicast groups of the other hosts
+    Hosts(Arc<HostDirectory>),
+    /// Replaces those of the ports; a switch whose frames pass netfilter leaves them to its rules
+    Ports(PortDirectory<IfName>),
     /// Sets whether the sleeve needs broadcasts, multicasts and frames to unknown stations
     SleeveFloods(bool),
     /// Updates or deletes the flows and tunnels of an earlier run, once all its neighbors are connected again

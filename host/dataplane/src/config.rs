@@ -43,6 +43,8 @@ pub struct DatapathConfig {
     pub returns_replies: bool,
     /// Containers get IPv6 addresses
     pub has_ipv6: bool,
+    /// Requests and multicast spare the bystanders
+    pub steers: bool,
     /// An earlier run had policies, so no new flow leads to a container until they are set
     pub awaits_policies: bool,
     /// Socket beside which a supervisor may hold the files of the TAP

@@ -36,6 +36,7 @@ mod switch_drops;
 mod testing;
 
 pub use self::backend::{Backend, Bypassed, Change, Enforcement, Refused, Reply};
+pub use self::bridge::tunnel_device;
 pub use self::cipher::fastest_cipher;
 pub use self::config::DatapathConfig;
 pub use self::datapath::{Datapath, Devices, Kernel, VXLAN_PREFIXES, is_tunnel, remove, tap_files};

@@ -78,6 +78,7 @@ pub(crate) fn config() -> DatapathConfig {
         overlay_mtu: 1400,
         returns_replies: false,
         has_ipv6: false,
+        steers: false,
         awaits_policies: false,
         control_socket: None,
     }

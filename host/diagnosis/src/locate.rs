@@ -153,7 +153,15 @@ impl Tracer {
         let found = containers.into_iter().filter_map(|container| {
             let networks = ipv4_networks(&container.addresses);
             let is_address_given = networks.iter().any(|network| Some(network.ip()) == address);
-            let is_found = is_address_given
+            // The address of a muted container stands for its replacement.
+            let is_muted = || {
+                self.parts
+                    .endpoints
+                    .borrow()
+                    .get(&endpoints::InterfaceId::of_attachment(&container))
+                    .is_some_and(|record| record.is_muted)
+            };
+            let is_found = is_address_given && !is_muted()
                 || container.is_called(text)
                 || container.names.iter().any(|name| self.is_same_name(name, text));
             let first = networks.first().filter(|_| is_found)?.ip();

@@ -87,6 +87,7 @@ pub use routing::kernel_mtu::kernel_mtu;
 pub use routing::lookups::{MAX_BRIDGE_PORTS, NextHop};
 pub use routing::neighbor_table::NeighborTable;
 pub use routing::routed::Routed;
+pub use routing::rules::{PolicyRouting, PolicyRule, TableRoute, TableTarget};
 pub use rtnl::state::{LinkKind, LinkState, RouteState};
 
 // Released at these paths.

@@ -1,4 +1,4 @@
-//! Frames between a TAP and the sleeve: where they go, and which stations are learned of them.
+//! Frames between a TAP and the sleeve: where they go, and which stations and groups are learned of them.
 #![no_main]
 
 use std::sync::{Arc, LazyLock};
@@ -6,6 +6,7 @@ use std::sync::{Arc, LazyLock};
 use fuzz::Chain;
 use model::fuzz::Input;
 use model::{Mac, PathKind, Vni};
+use overlay::steering::{Memberships, is_steered_group, steered_group_of};
 use overlay::{Forwarding, Inject, MacTable, Mode, Neighbor};
 use path::vlan::{PeerTags, Tags};
 
@@ -16,9 +17,19 @@ libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
     let forwarding = &FORWARDINGS[usize::from(input.byte() & 1)];
     let macs = MacTable::new(64, 1);
     let mut tick = 1;
+    let mut port = Memberships::default();
+    let now = std::time::Instant::now();
     while !input.is_empty() {
         let op = input.byte();
         let frame = input.piece();
+        port.observe(frame, now);
+        assert!(
+            port.groups(now)
+                .into_iter()
+                .flatten()
+                .chain(steered_group_of(frame))
+                .all(is_steered_group)
+        );
         let (Some(dst), Some(src)) = (mac(frame, 0), mac(frame, 6)) else {
             continue;
         };

@@ -242,6 +242,21 @@ impl Ipam {
             .map(|piece| piece.register.owner.name)
     }
 
+    /// Returns the first and the last address of each owned part of the range, with its owner, in ascending order
+    pub fn owned_spans(&self) -> impl Iterator<Item = (Ipv4Addr, Ipv4Addr, PeerName)> {
+        let pieces = self.cluster.space().within(Span {
+            first: 0,
+            last: u32::MAX,
+        });
+        pieces.map(|piece| {
+            (
+                piece.span.first.into(),
+                piece.span.last.into(),
+                piece.register.owner.name,
+            )
+        })
+    }
+
     /// Requests [`Output::Primed`] once [`Ipam::reaches_owners_of`] rests on a fresh answer of each owner, or its lack
     pub fn check_owners_of(&mut self, ticket: Ticket, subnet: Ipv4Network, now: Instant) {
         self.react_soon(now);

@@ -65,6 +65,10 @@ impl Pattern {
                 .filter(|_| mask.u32(OVS_KEY_ATTR_IN_PORT) == Some(u32::MAX)),
             tunnel: values.tunnel.filter(|_| has_tunnel),
             src: values.src.filter(|_| masks.src == Some(Mac::BROADCAST)),
+            src_bits: match masks.src {
+                Some(Mac::BROADCAST) => Masked::default(),
+                _ => under(values.sources(), masks.sources()),
+            },
             dst_bits: under(values.dst_bits, masks.dst_bits),
             vlans: values.vlans,
             ethertype,
@@ -116,6 +120,7 @@ impl Pattern {
         if ethertype == Some(ETH_P_ARP) {
             let arp = header(OVS_KEY_ATTR_ARP);
             fields.ip_src = address(arp, 0);
+            fields.ip_dst = address(arp, 4);
             fields.arp_sender = Some(Mac::new(bytes_at(arp, ARP_SENDER_MAC)));
         } else if ethertype == Some(ETH_P_IP) {
             let ipv4 = header(OVS_KEY_ATTR_IPV4);
@@ -158,7 +163,8 @@ impl Pattern {
             write_tunnel(w, side, tunnel);
         }
         let dst = Mac::from_bits(self.dst_bits.on(side));
-        w.put(OVS_KEY_ATTR_ETHERNET, &ethernet(mac_on(self.src, side), dst));
+        let src = Mac::from_bits(self.sources().on(side));
+        w.put(OVS_KEY_ATTR_ETHERNET, &ethernet(src, dst));
         let payload = |w: &mut AttrWriter<'_>| self.write_payload(w, side);
         match self.vlans {
             Vlans::None => payload(w),
@@ -178,14 +184,14 @@ impl Pattern {
         };
         w.put(OVS_KEY_ATTR_ETHERTYPE, &side.of(ethertype.to_be_bytes()));
         let source = self.ip_src.on(side).to_be_bytes();
+        let destination = self.ip_dst.on(side).to_be_bytes();
         match ethertype {
             ETH_P_ARP => {
                 let sender = mac_on(self.arp_sender, side).octets();
-                let arp = [&source[..], &[0; 6], &sender, &[0; 8]];
+                let arp = [&source[..], &destination, &[0; 2], &sender, &[0; 8]];
                 w.put(OVS_KEY_ATTR_ARP, &arp.concat());
             }
             ETH_P_IP => {
-                let destination = self.ip_dst.on(side).to_be_bytes();
                 let rest = [self.protocol.on(side), 0, 0, 0];
                 w.put(OVS_KEY_ATTR_IPV4, [source, destination, rest].as_flattened());
                 self.write_transport(w, side);

@@ -14,6 +14,10 @@ impl Pattern {
     /// Returns the fields beyond ports, tunnels, tags, whole MAC addresses and the Ethernet type, for people
     pub fn details(&self) -> Vec<String> {
         let mut fields = Vec::new();
+        if !self.src_bits.is_any() {
+            let [first, mask] = [self.src_bits.value, self.src_bits.mask].map(Mac::from_bits);
+            fields.push(format!("eth(src={first}/{mask})"));
+        }
         if !self.dst_bits.is_any() && self.exact_dst().is_none() {
             let mask = Mac::from_bits(self.dst_bits.mask);
             fields.push(format!("eth(dst={}/{mask})", self.dst()));
@@ -40,6 +44,9 @@ impl Pattern {
         ] {
             let first = Ipv6Addr::from_bits(address.value);
             match address.mask.leading_ones() {
+                bits if bits != address.mask.count_ones() => {
+                    fields.push(format!("{name}({first}/{})", Ipv6Addr::from_bits(address.mask)));
+                }
                 0 => {}
                 128 => fields.push(format!("{name}({first})")),
                 bits => fields.push(format!("{name}({first}/{bits})")),

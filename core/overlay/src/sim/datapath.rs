@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use openvswitch_sys::uapi::{ETH_P_8021AD, ETH_P_8021Q, OVS_CS_F_NEW, OVS_CS_F_SRC_NAT};
+use openvswitch_sys::uapi::{
+    ETH_P_8021AD, ETH_P_8021Q, OVS_ACTION_ATTR_SET_MASKED, OVS_CS_F_NEW, OVS_CS_F_SRC_NAT,
+};
 use openvswitch_sys::{Action, Masked, Pattern, PortNo, SetTunnel, TunnelKey};
 
 use super::frame::Frame;
@@ -203,7 +205,14 @@ impl Ovs {
                     copy.key.recirc_id = Masked::exact(*id);
                     self.look_up(copy, run, now);
                 }
-                Action::SetDestination(mac) => frame.dst = *mac,
+                Action::SetDestination(mac) => {
+                    frame.dst = *mac;
+                    packet.key = packet.key.to(*mac);
+                }
+                Action::Other(OVS_ACTION_ATTR_SET_MASKED, attribute) => {
+                    frame.src = model::Mac::new(attribute[4..10].try_into().unwrap());
+                    assert_eq!(*action, Action::set_source(frame.src));
+                }
                 Action::Conntrack | Action::Commit | Action::Other(..) => packet.track(action, run),
             }
         }

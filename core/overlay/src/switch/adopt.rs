@@ -18,7 +18,7 @@ use super::audit::DumpedFlow;
 use super::flows::Installed;
 use super::held::Held;
 use super::ingress::Way;
-use super::stages::{Lane, Life, Stage, pair_key};
+use super::stages::{Lane, Life, Stage, is_for_groups, pair_key};
 use super::{Place, Switch};
 
 impl Switch {
@@ -70,6 +70,7 @@ impl Switch {
             }
         }
         self.state.held = Held::default();
+        self.follow_blocks(now);
         let peers = self.state.macs.peers();
         let departed: Vec<_> = peers.filter(|id| self.state.routes.peer(*id).is_none()).collect();
         for id in departed {
@@ -142,6 +143,9 @@ impl Switch {
         let key = pair_key(pattern);
         let own = self.state.routes.own_short_id();
         let stage = Stage::of(pattern);
+        if matches!(stage, Some(Stage::Target(_) | Stage::Flood)) {
+            return;
+        }
         let way = match stage {
             Some(Stage::Destination(Lane::Sleeve(peer))) => Way::of_sleeve(key.in_port, peer),
             Some(_) | None => self.state.way(&key),
@@ -154,7 +158,9 @@ impl Switch {
         let is_relay = vni.is_some_and(|vni| vni.destination() != own);
         if stage == Some(Stage::Source) {
             self.state.held.ways.extend(vni.map(|_vni| way));
-            if !is_relay && !key.src.is_group() && key.src != Mac::ZERO {
+            if let Some(vni) = vni.filter(|_vni| !pattern.src_bits.is_any()) {
+                self.adopt_block(key.src, vni.source());
+            } else if !is_relay && !key.src.is_group() && key.src != Mac::ZERO {
                 let place = vni.map_or(Place::Port(key.in_port), |vni| Place::Peer(vni.source()));
                 self.adopt_station(key.src, place, used);
             }
@@ -171,6 +177,8 @@ impl Switch {
         match vni {
             // The return of an echo
             Some(_) if key.src == Mac::ZERO && key.dst == super::ECHO => {}
+            // It may leave out the branches without members.
+            _ if is_for_groups(pattern) => {}
             Some(vni) if is_relay => drop(held.unicasts.insert(vni, departure.to_vec())),
             Some(_) => drop(held.trees.insert(Some(way), departure.to_vec())),
             None if is_flood => drop(held.trees.insert(None, departure.to_vec())),
@@ -178,7 +186,9 @@ impl Switch {
             None if has_local_copies(actions, departure) => {}
             None => {
                 held.unicasts.insert(first_hop, departure.to_vec());
-                if self.state.macs.place(key.dst).is_none() {
+                if pattern.exact_dst().is_none() {
+                    self.adopt_block(key.dst, first_hop.destination());
+                } else if self.state.macs.place(key.dst).is_none() {
                     let long_ago = used.checked_sub(self.config.flow_idle).unwrap_or(used);
                     self.learn(key.dst, Place::Peer(first_hop.destination()), long_ago);
                 }

@@ -10,7 +10,7 @@ use openvswitch_sys::{Action, Pattern, PortNo};
 use super::held::has_output;
 use super::ingress::Way;
 use super::proved::Admission;
-use super::stages::{Lane, Stage, arp_broadcaster, is_flood, pair_key};
+use super::stages::{Lane, Stage, arp_broadcaster, is_flood, is_for_groups, pair_key};
 use super::{Place, PortRole, Switch};
 use crate::{DropReason, Path, Routes};
 
@@ -53,6 +53,7 @@ impl Switch {
         let old = std::mem::replace(&mut self.state.routes, routes);
         let new = Arc::clone(&self.state.routes);
         self.follow_short_ids(&*old, &*new, now);
+        self.follow_blocks(now);
         self.topology_changed(now);
     }
 
@@ -127,6 +128,7 @@ impl Switch {
         };
         self.state.endpoints.remove(&port);
         self.state.held.forget_port(port);
+        self.forget_steered_port(port, now);
         let gone = self.state.macs.forget_place(Place::Port(port));
         self.stations_changed(&gone, now);
         self.port_changed(port, role, now);
@@ -177,8 +179,11 @@ impl Switch {
                 }
                 Some(Stage::Source | Stage::Tree | Stage::Demand(_)) => true,
                 Some(Stage::Destination(Lane::Tunnel | Lane::Sleeve(_))) => is_flood(pattern),
+                Some(Stage::Destination(_)) => is_for_groups(pattern),
                 Some(
-                    Stage::Destination(_)
+                    Stage::Target(_)
+                    | Stage::Detour
+                    | Stage::Flood
                     | Stage::Sender
                     | Stage::Opening(_)
                     | Stage::Rules(_)
@@ -198,11 +203,15 @@ impl Switch {
         self.want_all(vec![Stage::Tree.pattern()], now);
         self.want_all(self.state.echo_samples(), now);
         let mut before = std::mem::take(&mut self.peer_views);
+        let blocks = BTreeMap::from_iter(self.state.macs.blocks.iter().map(|(block, peer)| (*peer, *block)));
         for peer in self.state.macs.peers().collect::<Vec<_>>() {
             self.meet(peer, now);
             if before.remove(&peer).as_ref() != self.peer_views.get(&peer) {
                 for mac in self.state.macs.at(Place::Peer(peer)).collect::<Vec<_>>() {
                     self.refresh_station(mac, now);
+                }
+                if let Some(block) = blocks.get(&peer) {
+                    self.refresh_block(*block, now);
                 }
             }
         }

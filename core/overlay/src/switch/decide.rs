@@ -34,6 +34,7 @@ use super::macs::{Macs, Place};
 use super::port_role::PortRole;
 use super::proved::Proved;
 use super::stages::Rules;
+use super::steering::Steering;
 use crate::forwarding::is_link_local_group;
 use crate::{DropReason, Path, Routes};
 
@@ -100,6 +101,8 @@ pub(super) struct State {
     pub(super) has_liberal_conntrack: bool,
     /// See [`Switch::set_ipvs`](super::Switch::set_ipvs)
     pub(super) has_ipvs: bool,
+    /// None if the switch floods all broadcasts and multicast
+    pub(super) steering: Option<Steering>,
 }
 
 /// Destinations of the frames of a key, before the policies
@@ -230,13 +233,23 @@ impl State {
 
     /// Adds the copies for the neighbors in the tree of a flooded frame
     pub(super) fn add_tree(&self, from: &Ingress, copies: &mut Copies) {
+        self.add_branches(from, |_neighbor| true, copies);
+    }
+
+    /// Like [`Self::add_tree`], for only some of these neighbors
+    pub(super) fn add_branches(
+        &self,
+        from: &Ingress,
+        is_chosen: impl Fn(PeerName) -> bool,
+        copies: &mut Copies,
+    ) {
         copies.held = self.held.tree(from);
         let is_from_tap = from.way.tag_count() > 0;
         for &hop in from
             .source_name
             .map_or(&[][..], |name| self.routes.broadcast(name))
         {
-            if is_from_tap && self.path(hop, false, true) == Some(Path::Sleeve) {
+            if !is_chosen(hop) || is_from_tap && self.path(hop, false, true) == Some(Path::Sleeve) {
                 continue;
             }
             if let Some(id) = self.routes.short_id(hop) {

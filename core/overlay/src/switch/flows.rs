@@ -2,9 +2,10 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::time::Instant;
 
-use model::Mac;
+use model::{Mac, MacBlock};
 use openvswitch_sys::{Action, FlowChange, Pattern, Ufid};
 
 use super::macs::Place;
@@ -56,8 +57,12 @@ impl Installed {
     }
 
     fn stations(&self) -> impl Iterator<Item = Mac> {
-        let dst = self.pattern.exact_dst().filter(|dst| !dst.is_group());
-        self.pattern.src.into_iter().chain(dst)
+        // A block counts as its first address.
+        let ends = [self.pattern.sources(), self.pattern.dst_bits].into_iter();
+        let named = ends.filter(|end| end.mask() & MacBlock::MASK == MacBlock::MASK);
+        named
+            .map(|end| Mac::from_bits(end.value()))
+            .filter(|mac| !mac.is_group())
     }
 }
 
@@ -185,7 +190,11 @@ impl Flows {
 
     /// Returns the flows from or to a station
     pub(super) fn of_mac(&self, mac: Mac) -> Vec<Ufid> {
-        let range = (mac, Ufid([0; 16]))..=(mac, Ufid([0xff; 16]));
+        self.of_macs(mac..=mac)
+    }
+
+    pub(super) fn of_macs(&self, macs: RangeInclusive<Mac>) -> Vec<Ufid> {
+        let range = (*macs.start(), Ufid([0; 16]))..=(*macs.end(), Ufid([0xff; 16]));
         self.by_mac.range(range).map(|(_, ufid)| *ufid).collect()
     }
 
@@ -193,6 +202,13 @@ impl Flows {
     pub(super) fn select(&self, mut matches: impl FnMut(&Installed) -> bool) -> Vec<Ufid> {
         let chosen = self.by_ufid.iter().filter(|(_, flow)| matches(flow));
         chosen.map(|(ufid, _)| *ufid).collect()
+    }
+
+    /// Like [`Self::select`], without a pass over the flows that exist ahead
+    pub(super) fn select_on_demand(&self, matches: impl Fn(&Pattern) -> bool) -> Vec<Ufid> {
+        let all = self.by_quota.values().flatten().copied();
+        all.filter(|ufid| self.get(ufid).is_some_and(|flow| matches(&flow.pattern)))
+            .collect()
     }
 
     fn change_quota(&mut self, quota: Quota, change: impl FnOnce(&mut BTreeSet<Ufid>) -> bool) {

@@ -13,7 +13,7 @@ use openvswitch_sys::uapi::{
     OVS_CS_F_REPLY_DIR,
 };
 use openvswitch_sys::{Check, FlowKey, PortNo, Stage, Tracked};
-use policy::{FrameFault, Given, Guard, Kind, Twins, flow};
+use policy::{FrameFault, Given, Guard, Kind, MemberSets, TrieSet, Twins, flow};
 
 use super::Place;
 use super::decide::State;
@@ -34,6 +34,8 @@ pub struct Guards {
     pub second_macs: BTreeMap<PortNo, Mac>,
     /// The addresses of the network, for these ports and for multicast
     pub given: Arc<Given>,
+    /// The members of the selectors that the guards only name
+    pub members: MemberSets,
     /// Isolated containers receive all multicast
     pub passes_multicast: bool,
     /// None if isolated containers have no IPv6
@@ -49,6 +51,10 @@ pub struct Ipv6Guards {
     pub ports: BTreeMap<PortNo, Arc<Guard>>,
     /// The only stations of other hosts from which IPv6 is accepted; none for all
     pub checked_senders: Option<Arc<BTreeSet<Mac>>>,
+    /// See [`policy::Ipv6Rules::more_senders`]
+    pub more_senders: TrieSet<Mac>,
+    /// The members of the selectors that the guards only name
+    pub members: MemberSets,
 }
 
 impl Guards {
@@ -60,9 +66,17 @@ impl Guards {
         }
     }
 
+    pub(super) const fn members_for(&self, version: Version) -> &MemberSets {
+        match (version, &self.ipv6) {
+            (Version::Ipv6, Some(ipv6)) => &ipv6.members,
+            (Version::Ipv4 | Version::Ipv6, _) => &self.members,
+        }
+    }
+
     /// Returns true if a container may receive an IPv4 packet for a group
-    pub(super) fn hears(&self, guard: &Guard, packet: Attempt) -> bool {
-        self.passes_multicast && packet.to.is_multicast() || guard.hears_group(packet, &self.given)
+    pub(super) fn hears(&self, version: Version, guard: &Guard, packet: Attempt) -> bool {
+        self.passes_multicast && packet.to.is_multicast()
+            || guard.hears_group_in(self.members_for(version), packet, &self.given)
     }
 }
 
@@ -129,7 +143,7 @@ impl State {
         if !self.may_use(port, mac) {
             return Some(FrameFault::SourceMac(mac));
         }
-        let is_spared = |given: &Given| !given.addresses.contains(&address);
+        let is_spared = |given: &Given| !given.has(address);
         // A probe for a duplicate address has no sender.
         let is_allowed = address.is_unspecified()
             || guard.addresses.contains(&address)
@@ -151,9 +165,7 @@ impl State {
     /// The rules of an isolated sender have judged the destination, so its packet must not reach the holder of another.
     pub(super) fn accepts(&self, port: PortNo, [from, to]: [Ipv4Addr; 2]) -> bool {
         self.guard(port).is_none_or(|guard| guard.addresses.contains(&to))
-            || self
-                .foreign(port)
-                .is_some_and(|given| !given.isolated.contains(&from))
+            || self.foreign(port).is_some_and(|given| !given.isolates(from))
     }
 
     /// Returns false if the policies drop the frames of a key; otherwise removes the ports that must get no copy
@@ -179,7 +191,7 @@ impl State {
         let may_send = |guard: &Guard| {
             to_group.map_or_else(
                 || guard.may_send(kind, key.dst),
-                |packet| guard.sends_to_group(packet),
+                |packet| guard.sends_to_group_in(&guards.members, packet),
             ) && !(is_for_host && is_closed(guard))
         };
         if self.has_forged_frame(key) || !self.guard(key.in_port).is_none_or(may_send) {
@@ -188,7 +200,7 @@ impl State {
         ports.retain(|port| {
             self.guard(*port).is_none_or(|guard| {
                 let may_receive = match to_group {
-                    Some(packet) => guards.hears(guard, packet),
+                    Some(packet) => guards.hears(Version::Ipv4, guard, packet),
                     None if key.dst.is_group() => guard.may_receive(kind, key.dst),
                     None if receiver == Some(*port) => {
                         self.may_use(*port, key.dst) && guard.may_receive(kind, guard.mac)
@@ -250,7 +262,12 @@ impl State {
             true => (receiver, sender, reply),
             false => (sender, receiver, sent),
         };
-        let verdict = flow::judge(client, server, attempt);
+        let no_members = MemberSets::default();
+        let members = self
+            .guards
+            .as_ref()
+            .map_or(&no_members, |guards| guards.members_for(version));
+        let verdict = flow::judge_in(members, client, server, attempt);
         let is_new = packet.is(OVS_CS_F_NEW) && !packet.is(OVS_CS_F_INVALID) && !is_from_server;
         Judged {
             passes: verdict.allows || !is_enforced,

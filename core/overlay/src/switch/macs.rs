@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
-use model::{Mac, ShortId};
+use model::{Mac, MacBlock, ShortId};
 use openvswitch_sys::PortNo;
 
 /// Location of a station
@@ -36,6 +36,10 @@ pub(super) enum Learned {
 pub(super) struct Macs {
     entries: BTreeMap<Mac, Entry>,
     by_age: BTreeMap<Place, BTreeSet<(Instant, Mac)>>,
+    /// The hosts of stations that need no entries
+    pub(super) blocks: BTreeMap<MacBlock, ShortId>,
+    /// The endpoints of this host, which no other station replaces
+    pub(super) pinned: BTreeSet<Mac>,
     capacity: usize,
 }
 
@@ -50,12 +54,31 @@ impl Macs {
         Self {
             entries: BTreeMap::new(),
             by_age: BTreeMap::new(),
+            blocks: BTreeMap::new(),
+            pinned: BTreeSet::new(),
             capacity,
         }
     }
 
     pub(super) fn place(&self, mac: Mac) -> Option<Place> {
-        self.entries.get(&mac).map(|entry| entry.place)
+        let learned = self.entries.get(&mac).map(|entry| entry.place);
+        learned.or_else(|| {
+            let block = MacBlock::around(mac);
+            let host = self.blocks.get(&block)?;
+            (mac == block.steering_address() || self.is_whole(block)).then_some(Place::Peer(*host))
+        })
+    }
+
+    /// Returns true if a block stands for all its stations, which it does until one of them has an entry
+    pub(super) fn is_whole(&self, block: MacBlock) -> bool {
+        self.blocks.contains_key(&block) && self.within(block).next().is_none()
+    }
+
+    /// Returns the entries for the addresses of a block
+    pub(super) fn within(&self, block: MacBlock) -> impl Iterator<Item = (Mac, Place)> {
+        self.entries
+            .range(block.addresses())
+            .map(|(mac, entry)| (*mac, entry.place))
     }
 
     pub(super) fn seen(&self, mac: Mac) -> Option<Instant> {
@@ -114,12 +137,13 @@ impl Macs {
         removed
     }
 
-    /// Returns the peers with stations
+    /// Returns the peers with stations or a block
     pub(super) fn peers(&self) -> impl Iterator<Item = ShortId> {
-        self.by_age.keys().filter_map(|place| match place {
-            Place::Peer(id) => Some(*id),
+        let with_stations = self.by_age.keys().filter_map(|place| match place {
+            Place::Peer(id) => Some(id),
             Place::Port(_) => None,
-        })
+        });
+        BTreeSet::from_iter(with_stations.chain(self.blocks.values()).copied()).into_iter()
     }
 
     /// Applies changes of short ids, removes the stations of peers without a new one, and returns all affected
@@ -159,7 +183,7 @@ impl Macs {
 
     fn evict(&mut self) -> Option<Mac> {
         let fullest = self.by_age.values().max_by_key(|stations| stations.len())?;
-        let (_, mac) = *fullest.first()?;
+        let (_, mac) = *fullest.iter().find(|(_seen, mac)| !self.pinned.contains(mac))?;
         self.forget(&[mac]);
         Some(mac)
     }

@@ -24,9 +24,9 @@ pub(super) struct CommonMasks {
 }
 
 impl Switch {
-    /// Returns a flow for each mask on the way of established connections; without policies, there are few others
+    /// Returns a flow for each mask on the way of established connections, if there are many other masks
     pub fn common_masks(&mut self) -> &[Pattern] {
-        if self.state.guards.is_none() || self.is_adopting {
+        if self.state.guards.is_none() && !self.config.steers || self.is_adopting {
             return &[];
         }
         let counters = &self.counters;
@@ -68,11 +68,8 @@ fn is_common(pattern: &Pattern) -> bool {
 fn mask_of(pattern: &Pattern) -> impl Ord + use<> {
     (
         pattern.ethertype,
-        [
-            pattern.in_port.is_some(),
-            pattern.src.is_some(),
-            pattern.dst_bits.is_any(),
-        ],
+        pattern.in_port.is_some(),
+        [pattern.sources(), pattern.dst_bits].map(Masked::mask),
         pattern.tunnel.map(|tunnel| tunnel.src.is_ipv4()),
         [
             pattern.recirc_id,

@@ -45,7 +45,10 @@ impl Switch {
                 | Stage::Finish(_)
                 | Stage::Deliver(_)
                 | Stage::Ports(..)
-                | Stage::Tree,
+                | Stage::Tree
+                | Stage::Target(_)
+                | Stage::Detour
+                | Stage::Flood,
             ) => self.charge(Source::At(owner), now)?,
         }
         let mut planned = self.state.plan(packet)?;
@@ -98,6 +101,9 @@ impl Switch {
     fn provide(&mut self, planned: Planned, owner: Place, installed_at: Option<Instant>, now: Instant) {
         let pattern = planned.pattern;
         let is_installed = self.install(planned, owner, now);
+        if is_installed && installed_at.is_none() {
+            self.provide_joined_groups(&pattern, owner, now);
+        }
         // A packet that was queued before its flow existed is not that old.
         if is_installed && installed_at.is_some_and(|put| later(put, IN_FLIGHT) < now) {
             bump(&mut self.counters.flows_repaired);

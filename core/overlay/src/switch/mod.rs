@@ -20,6 +20,7 @@ use openvswitch_sys::{Action, FlowChange, FlowKey, Pattern, Ufid};
 mod actions;
 mod adopt;
 mod audit;
+mod blocks;
 mod changes;
 mod compat;
 mod cookie;
@@ -42,6 +43,7 @@ mod proved;
 mod reconcile;
 mod stages;
 mod stations;
+mod steering;
 
 pub use audit::DumpedFlow;
 pub use compat::SeenFlow;
@@ -55,7 +57,7 @@ pub use oversize::Oversize;
 pub use policies::Refusals;
 pub use port_role::PortRole;
 pub use proved::Admission;
-pub use stages::{Audience, Exit, Lane, RuleId, Stage};
+pub use stages::{Audience, Exit, Lane, RequestSide, RuleId, Stage};
 
 use crate::{DropReason, Drops, MacTable, Path, Routes};
 use changes::PeerView;
@@ -111,6 +113,8 @@ pub struct Config {
     pub returns_replies: bool,
     /// Containers have IPv6 addresses, whose flows then exist ahead like those of IPv4
     pub has_ipv6: bool,
+    /// Requests and multicast follow the [directories](crate::steering), and stations share the flows of their block
+    pub steers: bool,
 }
 
 impl Default for Config {
@@ -134,6 +138,7 @@ impl Default for Config {
             oversize_pid: None,
             returns_replies: false,
             has_ipv6: false,
+            steers: false,
         }
     }
 }
@@ -247,6 +252,7 @@ pub struct Switch {
     outputs: VecDeque<SwitchOutput>,
     counters: Counters,
     refusals: Refusals,
+    recent_requests: steering::RecentRequests,
 }
 
 impl Switch {
@@ -277,6 +283,7 @@ impl Switch {
                 counts_pairs: false,
                 has_liberal_conntrack: false,
                 has_ipvs: false,
+                steering: config.steers.then(steering::Steering::default),
             },
             shared,
             start: now,
@@ -300,6 +307,7 @@ impl Switch {
             outputs: VecDeque::new(),
             counters: Counters::default(),
             refusals: Refusals::default(),
+            recent_requests: steering::RecentRequests::default(),
         }
     }
 

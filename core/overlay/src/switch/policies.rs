@@ -8,11 +8,11 @@ use std::time::Instant;
 use api::Attempt;
 use model::{Mac, bump};
 use openvswitch_sys::{Pattern, PortNo};
-use policy::{FrameFault, Ipv6Attempt};
+use policy::{FrameFault, Ipv6Attempt, TrieSet};
 
 use super::gate::Guards;
 use super::limit::Source;
-use super::stages::{Life, Rules, Stage, Version, arp_broadcaster, is_flood};
+use super::stages::{Rules, Stage, Version, arp_broadcaster, is_flood};
 use super::{Place, Switch};
 
 /// Maximum number of denials that wait to be taken
@@ -51,7 +51,7 @@ impl Switch {
         }
         for ufid in self
             .flows
-            .select(|flow| Stage::of(&flow.pattern) == Some(Stage::Refused))
+            .select_on_demand(|pattern| Stage::of(pattern) == Some(Stage::Refused))
         {
             self.delete(ufid);
         }
@@ -67,7 +67,8 @@ impl Switch {
                 });
                 let mut changed: BTreeSet<PortNo> = changed.collect();
                 let senders = old.checked_senders().zip(new.checked_senders());
-                let senders = Vec::from_iter(senders.into_iter().flat_map(|(old, new)| old ^ new));
+                let senders =
+                    Vec::from_iter(senders.into_iter().flat_map(|(old, new)| old.differences(&new)));
                 if old.given != new.given {
                     // The flows that exist ahead for the own MAC address of a container do not depend on these.
                     let has_foreign_mac = |port: &&PortNo| {
@@ -81,9 +82,7 @@ impl Switch {
                     let may_be_foreign = |pattern: &Pattern| {
                         matches!(Stage::of(pattern), Some(Stage::Source | Stage::Destination(_)))
                     };
-                    let on_demand = self
-                        .flows
-                        .select(|flow| flow.life != Life::Ahead && may_be_foreign(&flow.pattern));
+                    let on_demand = self.flows.select_on_demand(may_be_foreign);
                     on_demand.into_iter().for_each(|ufid| self.revalidate(ufid, now));
                 }
                 self.guards_changed(&changed, &old_rules, now);
@@ -167,13 +166,19 @@ impl Switch {
     /// Updates the flows of ports with other guards, and the stages of rules
     fn guards_changed(&mut self, ports: &BTreeSet<PortNo>, before: &[Rules; 2], now: Instant) {
         let versions = || self.state.rules.iter().zip(before);
-        let affected = self.flows.select(|flow| {
-            let is_replaced = Stage::of(&flow.pattern)
+        let is_affected = |pattern: &Pattern| {
+            let is_replaced = Stage::of(pattern)
                 .is_some_and(|stage| versions().any(|(rules, before)| rules.is_replaced(before, stage)));
-            let port = flow.pattern.in_port.or_else(|| Stage::of(&flow.pattern)?.port());
+            let port = pattern.in_port.or_else(|| Stage::of(pattern)?.port());
             let is_of_port = port.is_some_and(|port| ports.contains(&port));
-            is_replaced || is_of_port || is_flood(&flow.pattern) && arp_broadcaster(&flow.pattern).is_none()
-        });
+            is_replaced || is_of_port || is_flood(pattern) && arp_broadcaster(pattern).is_none()
+        };
+        // The flows ahead grow with the network. A container of another host changes only its own among them.
+        let affected = match ports.is_empty() && versions().all(|(rules, before)| rules.has_stages_of(before))
+        {
+            true => self.flows.select_on_demand(is_affected),
+            false => self.flows.select(|flow| is_affected(&flow.pattern)),
+        };
         let services = versions()
             .flat_map(|(rules, before)| rules.new_service_samples(before))
             .collect();
@@ -196,7 +201,7 @@ impl Switch {
         self.want_all(services, now);
         self.install_missing_peers(now);
         for port in ports {
-            // Each new member of a selector changes the guards of many ports, but not which flows these have.
+            // Other rules alone do not change which flows a port has.
             if before[Version::Ipv4 as usize].of_sender(*port).is_some() != self.state.is_isolated(*port) {
                 self.want_all(self.state.port_samples(*port), now);
             }
@@ -212,12 +217,14 @@ impl Guards {
     fn has_settings_of(&self, other: &Self) -> bool {
         let twins = |guards: &Self| guards.ipv6.as_ref().map(|ipv6| Arc::clone(&ipv6.twins));
         self.audits == other.audits
+            && self.passes_multicast == other.passes_multicast
             && self.closes_host == other.closes_host
             && twins(self) == twins(other)
             && self.checked_senders().is_some() == other.checked_senders().is_some()
     }
 
-    pub(super) fn checked_senders(&self) -> Option<&BTreeSet<Mac>> {
-        self.ipv6.as_ref()?.checked_senders.as_deref()
+    pub(super) fn checked_senders(&self) -> Option<TrieSet<Mac>> {
+        let ipv6 = self.ipv6.as_ref()?;
+        Some(ipv6.more_senders.with(ipv6.checked_senders.as_ref()?))
     }
 }

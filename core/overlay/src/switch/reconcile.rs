@@ -16,7 +16,9 @@ impl Switch {
     /// Brings all flows to their plans
     pub(super) fn reconcile_all(&mut self, now: Instant) {
         self.revalidate_where(|_flow| true, now);
-        let stations: Vec<_> = self.state.macs.iter().map(|(mac, _place, _seen)| mac).collect();
+        let macs = &self.state.macs;
+        let blocks = macs.blocks.keys().map(|block| block.steering_address());
+        let stations = Vec::from_iter(macs.iter().map(|(mac, _place, _seen)| mac).chain(blocks));
         for mac in stations {
             self.want_all(self.state.station_samples(mac), now);
         }
@@ -31,6 +33,7 @@ impl Switch {
         self.want_all(peers.collect(), now);
         self.want_all(self.state.echo_samples(), now);
         self.want_all(self.state.shared_samples(), now);
+        self.want_all(self.state.request_samples(), now);
         let nothing = Rules::default();
         let rules = self.state.rules.iter();
         self.missing_peers = rules
@@ -57,11 +60,29 @@ impl Switch {
     /// Installs the flows that exist ahead for these packets, and for their like in IPv6
     pub(super) fn want_all(&mut self, samples: Vec<Pattern>, now: Instant) {
         let of_ipv6 = Vec::from_iter(samples.iter().flat_map(|sample| self.state.ipv6_samples(sample)));
-        for sample in samples.into_iter().chain(of_ipv6) {
+        let of_floods = Vec::from_iter(
+            samples
+                .iter()
+                .chain(&of_ipv6)
+                .flat_map(|sample| self.state.flood_variants(sample)),
+        );
+        let samples = samples.into_iter().chain(of_ipv6).chain(of_floods);
+        self.install_for(samples, Life::Ahead, Place::Port(PortNo::LOCAL), now);
+    }
+
+    /// Installs the flows for those of these packets whose flows have this life
+    pub(super) fn install_for(
+        &mut self,
+        samples: impl IntoIterator<Item = Pattern>,
+        life: Life,
+        owner: Place,
+        now: Instant,
+    ) {
+        for sample in samples {
             if let Ok(planned) = self.state.plan(&sample)
-                && planned.life == Life::Ahead
+                && planned.life == life
             {
-                self.install(planned, Place::Port(PortNo::LOCAL), now);
+                self.install(planned, owner, now);
             }
         }
     }

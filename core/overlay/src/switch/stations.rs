@@ -15,18 +15,31 @@ impl Switch {
     ///
     /// The station stays for as long as the port. It still follows its frames if they come from elsewhere.
     pub fn set_endpoint(&mut self, port: PortNo, mac: Mac, now: Instant) {
-        if !self.state.is_local(port) || mac.is_group() || mac == Mac::ZERO {
+        if !self.state.is_local(port) || mac.is_group() {
             return;
+        }
+        // A muted endpoint is no station: its MAC address has moved to another host.
+        if mac == Mac::ZERO {
+            return self.remove_endpoint(port, now);
         }
         let before = self.state.endpoints.insert(port, mac);
         if before == Some(mac) {
             return;
         }
+        self.state.macs.pinned = self.state.endpoints.values().copied().collect();
         let place = Place::Port(port);
         let former = Vec::from_iter(before.filter(|former| self.state.macs.place(*former) == Some(place)));
         self.state.macs.forget(&former);
         self.learn(mac, place, now);
         self.stations_changed(&[former, vec![mac]].concat(), now);
+    }
+
+    fn remove_endpoint(&mut self, port: PortNo, now: Instant) {
+        self.state.endpoints.remove(&port);
+        self.state.macs.pinned = self.state.endpoints.values().copied().collect();
+        let stations = Vec::from_iter(self.state.macs.at(Place::Port(port)));
+        self.state.macs.forget(&stations);
+        self.stations_changed(&stations, now);
     }
 
     /// Sets the MAC address of the host's own port, to which the replies of IPVS return
@@ -47,6 +60,9 @@ impl Switch {
 
     /// Records the location of a station, and updates the flows that depend on it
     pub(super) fn learn(&mut self, mac: Mac, place: Place, seen: Instant) {
+        if self.is_settled_by_block(mac, place) {
+            return;
+        }
         match self.state.macs.learn(mac, place, seen) {
             Learned::Known => self.share(mac),
             Learned::New { evicted } => {
@@ -96,6 +112,9 @@ impl Switch {
 
     /// Updates the table of the sleeve's threads and the flows, after stations have appeared, moved or disappeared
     pub(super) fn stations_changed(&mut self, macs: &[Mac], now: Instant) {
+        for mac in macs {
+            self.review_block_of(*mac, now);
+        }
         let others = self.update_shared_ports(macs);
         for mac in macs.iter().chain(&others) {
             self.share(*mac);
@@ -103,9 +122,9 @@ impl Switch {
         }
         for mac in macs {
             match self.state.macs.place(*mac) {
-                Some(Place::Peer(peer)) => self.meet(peer, now),
+                Some(Place::Peer(peer)) if self.state.macs.seen(*mac).is_some() => self.meet(peer, now),
                 Some(Place::Port(_)) => {}
-                None => self.return_to_endpoint(*mac, now),
+                Some(Place::Peer(_)) | None => self.return_to_endpoint(*mac, now),
             }
         }
     }

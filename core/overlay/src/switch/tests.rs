@@ -22,6 +22,7 @@ mod ingress;
 mod limits;
 mod oversize;
 mod stages;
+mod steering;
 mod verdicts;
 
 const VXLAN: PortNo = PortNo(1);

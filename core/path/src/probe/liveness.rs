@@ -23,6 +23,8 @@ pub(super) struct Liveness {
     is_patient: bool,
     /// Frames take the path even while it is down
     is_persistent: bool,
+    /// Minimum time between the rounds of a path that has worked; zero while this host has enough CPU time
+    pace: Duration,
     /// Reference time of the rounds
     grid: Instant,
     missed: u32,
@@ -75,6 +77,7 @@ impl Liveness {
             calm_interval: interval,
             is_patient: false,
             is_persistent: false,
+            pace: Duration::ZERO,
             grid,
             missed: missed.max(1),
             in_flight: 0,
@@ -136,7 +139,19 @@ impl Liveness {
         } else {
             1
         };
-        self.interval.saturating_mul(factor)
+        self.interval.saturating_mul(factor).max(self.pace())
+    }
+
+    pub(super) const fn set_pace(&mut self, pace: Duration) {
+        self.pace = pace;
+    }
+
+    pub(super) fn pace(&self) -> Duration {
+        if self.phase == Phase::Untried {
+            Duration::ZERO
+        } else {
+            self.pace
+        }
     }
 
     /// Starts a round as soon as an interval has passed since the latest one
@@ -145,14 +160,16 @@ impl Liveness {
         self.next_round = self.next_round.min(soon);
     }
 
-    /// Starts a round immediately
+    /// Starts a round as soon as the pace permits
     pub(super) fn start_round(&mut self, now: Instant) {
-        self.next_round = self.next_round.min(now);
+        self.next_round = self
+            .next_round
+            .min(later(self.round.started, self.pace()).max(now));
     }
 
     /// Takes the path down if its latest round had no reply
     pub(super) fn give_up(&mut self) {
-        if self.is_up() && self.missed_rounds() > 0 {
+        if self.is_up() && self.missed_rounds() > 0 && self.pace.is_zero() {
             self.phase = Phase::Down { good: 0 };
         }
     }
@@ -287,6 +304,7 @@ impl Liveness {
     pub(super) fn starved(&mut self, now: Instant) {
         let limit = self
             .interval
+            .max(fraction(self.pace(), 2))
             .saturating_mul(SILENCE)
             .saturating_add(self.calm_interval);
         if now.saturating_duration_since(self.last_answer) < limit {
@@ -303,7 +321,8 @@ impl Liveness {
     fn forgive(&mut self, now: Instant) {
         self.forgiven = self.round.number;
         self.checked = self.round.number;
-        self.next_round = now;
+        // A host that is always late would start a round at each wake-up.
+        self.next_round = later(self.round.started, self.pace()).max(now);
         self.full_missed = 0;
     }
 

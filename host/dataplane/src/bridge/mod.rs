@@ -17,6 +17,7 @@ mod fixed_mtu;
 mod heartbeats;
 mod neighbors;
 mod oversize;
+mod owners;
 mod sources;
 mod steering;
 mod traffic;
@@ -41,9 +42,11 @@ use tokio::task::AbortHandle;
 
 use self::faults::{FaultReporter, Faults};
 use self::heartbeats::HeartbeatSender;
+pub use self::neighbors::tunnel_device;
 use self::neighbors::{Neighbors, OwnEnd, Wanted};
 pub(crate) use self::neighbors::{PREFIX, peer_of_device};
 use self::oversize::Fragments;
+use self::owners::OwnerEntries;
 use self::steering::{HOLD, Steering};
 use self::traffic::{OwnFrames, TunnelMeter};
 pub(crate) use self::tunnels::remove_tunnels;
@@ -64,6 +67,7 @@ pub(crate) struct Bridge {
     context: Arc<Context>,
     /// None if fastdp is disabled, or not possible on this host
     kernel_paths: Option<KernelPaths>,
+    owners: OwnerEntries,
 }
 
 /// VXLAN devices of the bridge
@@ -87,6 +91,7 @@ struct Shared {
     heartbeat_drops: Arc<HeartbeatDrops>,
     fragments: Arc<Fragments>,
     own_frames: Arc<OwnFrames>,
+    owners: OwnerEntries,
     context: Arc<Context>,
 }
 
@@ -109,6 +114,7 @@ impl Bridge {
             fastdp,
             context: Arc::clone(context),
             kernel_paths: None,
+            owners: OwnerEntries::start(Arc::clone(context)),
         };
         if fastdp != FastdpHere::Bridge || !config.clear_neighbors {
             remove_tunnels(links).await?;
@@ -140,6 +146,7 @@ impl Bridge {
             heartbeat_drops: tunnels.heartbeat_drops(),
             fragments: tunnels.fragments(),
             own_frames: tunnels.own_frames(),
+            owners: bridge.owners.clone(),
             tunnels: tokio::sync::Mutex::new(tunnels),
             reporter: tokio::sync::Mutex::new(FaultReporter::new(events.clone())),
             context: Arc::clone(context),
@@ -213,7 +220,9 @@ impl Backend for Bridge {
     }
 
     fn apply(&self, change: Change) {
-        if let Some(shared) = self.shared() {
+        if let Change::Hosts(hosts) = &change {
+            self.owners.set_hosts(hosts);
+        } else if let Some(shared) = self.shared() {
             shared.neighbors().apply(change);
             shared.changed.notify_one();
         }
@@ -259,6 +268,28 @@ impl Backend for Bridge {
         })
     }
 
+    fn set_endpoint(&self, device: &IfName, mac: Mac) -> Reply<'_, ()> {
+        let device = device.clone();
+        Box::pin(async move {
+            let links = &self.context.links;
+            match links.index(&device).await.map_err(internal)? {
+                // The entry of a muted endpoint would outlast its port going down.
+                Some(port) if mac == Mac::ZERO => {
+                    let stations = links
+                        .bridge_stations(self.context.switch())
+                        .await
+                        .map_err(internal)?;
+                    for (station, _port) in stations.into_iter().filter(|(_station, at)| *at == port) {
+                        links.forget_station(station, port).await.map_err(internal)?;
+                    }
+                    Ok(())
+                }
+                Some(port) => links.keep_station(mac, port).await.map_err(internal),
+                None => Ok(()),
+            }
+        })
+    }
+
     fn restore_switch(&self) -> BoxFuture<'_, anyhow::Result<bool>> {
         Box::pin(async { create(&self.context).await.map(|()| true) })
     }
@@ -280,6 +311,7 @@ impl Backend for Bridge {
             }
             if !(found.isolated && found.master == self.master()) {
                 self.isolate_sleeve(found.index).await?;
+                self.owners.audit();
             }
             Ok(())
         })
@@ -292,6 +324,9 @@ impl Backend for Bridge {
         repairs: Option<&'a Repairs>,
     ) -> BoxFuture<'a, anyhow::Result<()>> {
         Box::pin(async move {
+            if thorough {
+                self.owners.audit();
+            }
             if let Some((shared, repairs)) = self.shared().zip(repairs) {
                 // A failure is only logged, as the sleeve replaces the path.
                 shared.sync(Some(Check { repairs, thorough })).await;
@@ -373,6 +408,7 @@ impl Backend for Bridge {
     }
 
     fn stop(&self) {
+        self.owners.stop();
         if let Some(paths) = &self.kernel_paths {
             paths.tasks.iter().for_each(AbortHandle::abort);
         }
@@ -477,6 +513,11 @@ impl Shared {
         let waited = self.neighbors().set_accepted(tunnels.accepted(&plan.devices));
         waited.iter().for_each(|heartbeat| self.sender.send(heartbeat));
         let mut started = tunnels.sending();
+        let by_peer = plan
+            .devices
+            .values()
+            .filter_map(|device| Some((device.peer, *started.get(&device.tunnel.receive.source())?)));
+        self.owners.set_tunnels(by_peer.collect());
         started.retain(|id, _device| !sending.contains_key(id));
         if !started.is_empty() {
             // Silent stations as well, whose next frame should not depend on weaved

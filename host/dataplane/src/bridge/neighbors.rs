@@ -121,6 +121,7 @@ impl Neighbors {
             Change::Routes(routes) => self.routes = routes,
             Change::SleeveFloods(floods) => self.sleeve_floods = floods,
             Change::Reconcile => self.is_reconciled = true,
+            Change::Hosts(_) | Change::Ports(_) => {}
         }
     }
 
@@ -246,7 +247,7 @@ impl Neighbors {
                     .is_some_and(|path| *path != Path::Sleeve || self.is_reconciled),
                 filter: Arc::clone(&fastdp.heartbeat_filter),
             };
-            Some((device_name(*peer), wanted))
+            Some((tunnel_device(*peer), wanted))
         });
         wanted.collect()
     }
@@ -269,7 +270,7 @@ fn is_proved(fastdp: &Fastdp) -> bool {
 }
 
 /// Returns the name of the device to a peer
-fn device_name(peer: PeerName) -> IfName {
+pub fn tunnel_device(peer: PeerName) -> IfName {
     let digits: String = peer.to_string().split(':').collect();
     format!("{PREFIX}{digits}")
         .parse()

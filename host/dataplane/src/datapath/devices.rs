@@ -174,6 +174,11 @@ impl Datapath {
         mac.ok_or_else(|| internal(format_args!("device {name} is gone")))
     }
 
+    /// Returns the MAC addresses for the containers of this host
+    pub fn mac_block(&self) -> model::MacBlock {
+        model::MacBlock::of(self.context.config.peer)
+    }
+
     /// Returns whether a device is a port of the switch
     pub fn has_port(&self, device: &LinkState) -> bool {
         device.master == Some(self.context.switch())

@@ -42,6 +42,11 @@ impl UpcallHandler<'_> {
             UpcallCommand::Action => {
                 if let Some(cookie) = upcall.cookie().filter(|cookie| Switch::is_oversize(*cookie)) {
                     self.oversize(upcall, cookie);
+                } else if upcall.cookie().is_some_and(Switch::is_steered_request) {
+                    let request = Pattern::of_packet(Attrs::new(upcall.raw_key));
+                    if let Some(actions) = self.switch.request_steered(&request, self.now) {
+                        self.send_on(upcall, &actions);
+                    }
                 }
             }
         }

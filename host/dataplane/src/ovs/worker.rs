@@ -22,6 +22,7 @@ use control::{Fastdp, MacLocation, OutgoingHeartbeat, Path, TopologyRoutes};
 use model::{IfName, Mac, PeerName};
 use odp::{Datapath, Dpif, FlowTable, UpcallBuffer, Upcalls};
 use openvswitch_sys::{Action, PortNo, SetTunnel};
+use overlay::steering::PortDirectory;
 use overlay::{Admission, Config, Path as SwitchPath, Place, PortRole, Switch, Tunnel, TunnelFault};
 use tokio::sync::mpsc;
 
@@ -79,6 +80,7 @@ pub(super) struct Worker<D, U> {
     traffic: traffic::Totals,
     relayed_read_at: Instant,
     enforcement: Option<Enforcement>,
+    port_directory: PortDirectory<IfName>,
     /// Longest IP packet that containers of this host send
     mtu: u16,
 }
@@ -101,6 +103,7 @@ impl<D: Dpif + FlowTable, U: Upcalls> Worker<D, U> {
             oversize_pid: Some(datapath.action_pid()),
             returns_replies: config.returns_replies,
             has_ipv6: config.has_ipv6,
+            steers: config.steers,
             ..Config::default()
         };
         let macs = Arc::clone(&tables.macs);
@@ -131,6 +134,7 @@ impl<D: Dpif + FlowTable, U: Upcalls> Worker<D, U> {
             traffic: traffic::Totals::default(),
             masks_tended_at: now,
             relayed_read_at: now,
+            port_directory: PortDirectory::default(),
             enforcement: config.awaits_policies.then(Enforcement::default),
             mtu: config.overlay_mtu,
         };
@@ -165,6 +169,11 @@ impl<D: Dpif + FlowTable, U: Upcalls> Worker<D, U> {
             Change::Routes(routes) => {
                 self.routes = routes.clone();
                 self.switch.set_routes(Arc::new(routes), now);
+            }
+            Change::Hosts(hosts) => self.switch.set_host_directory(hosts, now),
+            Change::Ports(ports) => {
+                self.port_directory = ports;
+                self.update_port_directory(now);
             }
             // Flows send the sleeve only the frames that it needs.
             Change::SleeveFloods(_) => {}
@@ -250,9 +259,12 @@ impl<D: Dpif + FlowTable, U: Upcalls> Worker<D, U> {
 
     pub(super) fn macs(&self, now: Instant) -> Vec<MacLocation> {
         let stations = self.switch.stations();
-        stations
-            .map(|(mac, place, seen)| location(mac, place, seen, now))
-            .collect()
+        let learned = stations.map(|(mac, place, seen)| location(mac, place, Some(seen), now));
+        let in_blocks = self
+            .switch
+            .stations_in_blocks()
+            .map(|(mac, host)| location(mac, Place::Peer(host), None, now));
+        learned.chain(in_blocks).collect()
     }
 
     pub(super) fn knows(&self, mac: Mac) -> bool {
@@ -285,14 +297,14 @@ impl<D: Dpif + FlowTable, U: Upcalls> Worker<D, U> {
     }
 }
 
-fn location(mac: Mac, place: Place, seen: Instant, now: Instant) -> MacLocation {
+fn location(mac: Mac, place: Place, seen: Option<Instant>, now: Instant) -> MacLocation {
     MacLocation {
         mac,
         peer: match place {
             Place::Port(_) => None,
             Place::Peer(id) => Some(id),
         },
-        seen_ago: Some(now.saturating_duration_since(seen)),
+        seen_ago: seen.map(|seen| now.saturating_duration_since(seen)),
     }
 }
 

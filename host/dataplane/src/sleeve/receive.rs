@@ -16,6 +16,7 @@ use fallback_sleeve::{Opened, Opener, Reassembler, Reassemblers};
 use model::{PeerName, Vni};
 use nix::poll::PollTimeout;
 use overlay::Inject;
+use overlay::steering::steered_group_of;
 use path::headers::ADDRESSES;
 use path::vlan::Tags;
 use quinn_udp::RecvMeta;
@@ -390,6 +391,8 @@ impl ReceiveThread {
         let mut is_relayed = false;
         let (shared, outgoing) = (&self.wire.shared, &mut self.outgoing);
         let forwarding = shared.forwarding.load();
+        // Only the host that a copy is addressed to knows the tree behind it.
+        let group = steered_group_of(frame).filter(|_group| vni.destination() == forwarding.own_short_id());
         let injected = forwarding.ingress(
             &shared.macs,
             vni,
@@ -399,6 +402,9 @@ impl ReceiveThread {
             self.tick,
             |vni, next| {
                 is_relayed = true;
+                if !forwarding.is_wanted(group, vni) {
+                    return;
+                }
                 let vnet = is_partial.then(|| partial_checksum(frame));
                 outgoing.send(vni, next, vnet.unwrap_or_default(), frame, 0);
             },

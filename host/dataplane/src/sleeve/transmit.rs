@@ -10,6 +10,7 @@ use fallback_sleeve::VnetHeader;
 use model::{Mac, PeerName};
 use nix::poll::PollTimeout;
 use overlay::Mode;
+use overlay::steering::steered_group_of;
 use path::vlan::PeerTags;
 
 use super::backlog::Backlog;
@@ -138,7 +139,11 @@ fn from_tap(shared: &Shared, outgoing: &mut Outgoing, relayed: &mut Relayed, rea
             if forwarding.is_stray(&shared.macs, dst) {
                 shared.strays.report(dst);
             }
+            let group = steered_group_of(frame);
             forwarding.egress_bridge(&shared.macs, src, dst, tick, |vni, session| {
+                if !forwarding.is_wanted(group, vni) {
+                    return;
+                }
                 outgoing.send(vni, session, vnet, frame, 0);
                 if let Some(peer) = forwarding.relayed(vni.destination()).filter(|_| !dst.is_group()) {
                     relayed.report(shared, peer, tick);

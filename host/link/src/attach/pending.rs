@@ -27,6 +27,8 @@ pub struct PendingPair {
     pub container_mtu: Option<u16>,
     /// Bridge of the host's end; `None` if the caller connects it to the overlay
     pub master: Option<u32>,
+    /// MAC address of a new end that will be moved; none for a random one
+    pub mac: Option<Mac>,
 }
 
 /// New or existing pair
@@ -105,8 +107,11 @@ impl PendingPair {
 
     async fn add(&self, links: &Links) -> Result<(), NetlinkError> {
         let mtu = u32::from(self.mtu);
-        let pending = LinkUnspec::new_with_name(self.pending_if.as_str())
+        let mut pending = LinkUnspec::new_with_name(self.pending_if.as_str())
             .mtu(self.container_mtu.map_or(mtu, u32::from));
+        if let Some(mac) = self.mac {
+            pending = pending.address(mac.octets().to_vec());
+        }
         let pair = LinkVeth::new(self.host_if.as_str(), self.pending_if.as_str())
             .mtu(mtu)
             .set_info_data(InfoData::Veth(InfoVeth::Peer(pending.build())));

@@ -49,6 +49,15 @@ impl AttachPlan {
         self
     }
 
+    /// Gives an interface that the plan creates a MAC address, unless one was requested
+    #[must_use]
+    pub fn with_default_mac(mut self, mac: impl FnOnce() -> Option<model::Mac>) -> Self {
+        if self.steps.contains(&Step::CreatePair) {
+            self.attach.mac = self.attach.mac.or_else(mac);
+        }
+        self
+    }
+
     /// Returns the interface in the container, which may have been renamed
     pub const fn container_if(&self) -> &IfName {
         &self.attach.container_if

@@ -51,6 +51,28 @@ impl NamespacesWatch {
         )
     }
 
+    /// The same for flags and filters of devices, for their groups, and for the start of a multicast router
+    pub(crate) fn open_for_multicast() -> io::Result<Self> {
+        const RTNLGRP_IPV4_MCADDR: u32 = 37;
+        const RTNLGRP_IPV6_MCADDR: u32 = 38;
+        let groups = [
+            libc::RTNLGRP_LINK,
+            libc::RTNLGRP_TC,
+            libc::RTNLGRP_IPV4_NETCONF,
+            libc::RTNLGRP_IPV6_NETCONF,
+        ];
+        let watch = Self::subscribe(
+            NETLINK_ROUTE,
+            groups.iter().map(|group| 1 << (group - 1)).sum(),
+            &[step(RETURN, 0, 0, ACCEPT)],
+        )?;
+        // These also tell of a join whose report the firewall of the container drops.
+        for group in [RTNLGRP_IPV4_MCADDR, RTNLGRP_IPV6_MCADDR] {
+            let _needs_linux_6_13 = watch.0.get_ref().add_membership(group);
+        }
+        Ok(watch)
+    }
+
     fn subscribe(protocol: isize, groups: u32, filter: &[libc::sock_filter]) -> io::Result<Self> {
         let mut socket = Socket::new(protocol)?;
         socket.set_non_blocking(true)?;

@@ -14,6 +14,9 @@ use crate::frames::packet::PacketSocket;
 const ETHERTYPE: [u8; 2] = [0x08, 0x06];
 const REPLY: [u8; 2] = [0, 2];
 
+/// The MAC address of 224.0.0.1
+const ALL_HOSTS: [u8; 6] = [0x01, 0x00, 0x5e, 0, 0, 1];
+
 /// Returns the Ethernet frame of a request for the MAC address of `target`
 pub(crate) fn request(mac: Mac, sender: Ipv4Addr, target: Ipv4Addr) -> Vec<u8> {
     let mut frame = Vec::with_capacity(42);
@@ -38,7 +41,10 @@ pub fn owners(
     wait: Duration,
 ) -> io::Result<BTreeSet<Mac>> {
     let socket = PacketSocket::open_for(device, u16::from_be_bytes(ETHERTYPE))?;
-    socket.send(&request(mac, sender, target))?;
+    // A broadcast would be steered to one of them.
+    let mut question = request(mac, sender, target);
+    question[..ALL_HOSTS.len()].copy_from_slice(&ALL_HOSTS);
+    socket.send(&question)?;
     let begun = Instant::now();
     let mut owners = BTreeSet::new();
     loop {

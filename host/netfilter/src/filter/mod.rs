@@ -73,6 +73,8 @@ pub struct FilterReconciler {
     /// Chains of the legacy program, on a host with both tables
     legacy_filters: [Chains; 2],
     has_warned: bool,
+    /// This host routes packets from the network back into it
+    routes_back: bool,
     requests: Requests,
 }
 
@@ -125,6 +127,7 @@ impl FilterReconciler {
             filters: Family::ALL.map(|family| Chains::new(Filter::new(family))),
             legacy_filters: Family::ALL.map(|family| Chains::new(Filter::legacy(family))),
             has_warned: false,
+            routes_back: false,
             requests: Requests::new(),
         }
     }
@@ -132,6 +135,11 @@ impl FilterReconciler {
     /// Returns a receiver for the status
     pub fn status(&self) -> watch::Receiver<FilterStatus> {
         self.status.subscribe()
+    }
+
+    /// Accepts the packets that this host routes from its pods to a router on the network
+    pub const fn route_back(&mut self) {
+        self.routes_back = true;
     }
 
     /// Returns a handle that waits for the rules
@@ -206,7 +214,8 @@ impl FilterReconciler {
                 ports: self.ports,
                 repairs: &self.repairs,
             };
-            let bridged = self.is_bridge && family.filters_bridge(self.tables.filters_own_bridge());
+            let bridged =
+                self.routes_back || self.is_bridge && family.filters_bridge(self.tables.filters_own_bridge());
             let wanted = |by_table| wanted(&host, family, (bridged, self.has_names), by_table);
             let result = chains.reconcile(&write, wanted(by_table), is_reported).await;
             if chains.filter.has_second_table() {

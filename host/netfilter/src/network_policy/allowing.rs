@@ -1,10 +1,11 @@
 //! The rules of a guard as tests of nftables.
 
+use std::collections::BTreeSet;
 use std::hash::{Hash, Hasher};
 use std::net::IpAddr;
 
 use api::PortProtocol;
-use policy::{Allow, Direction, Members, Peers, PortRange, merge_ranges};
+use policy::{Allow, Direction, MemberSets, Members, Peers, PortRange, merge_ranges};
 
 use super::version::Version;
 use crate::tables::rule::{
@@ -69,17 +70,21 @@ pub(super) fn shape(version: &Version, allows: &[Allow], usage: impl Hash) -> St
     digest.name()
 }
 
-/// Adds the sets of the selectors in some rules to the table
+/// Adds the sets of the selectors in some rules to the table itself, so that a new member changes none of its parts
 pub(super) fn add_members<'a>(
     table: &mut Table,
     version: &Version,
+    sets: &MemberSets,
     allows: impl IntoIterator<Item = &'a Allow>,
 ) {
+    let mut added = BTreeSet::new();
     for peers in allows.into_iter().flat_map(|allow| allow.peers.iter().flatten()) {
-        if let Peers::Set(members) = peers {
+        if let Peers::Set(members) = peers
+            && added.insert(&members.name)
+        {
             table
                 .sets
-                .insert(set_name(version, members), version.set(&members.addresses));
+                .insert(set_name(version, members), version.set(&sets.of(members)));
         }
     }
 }

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use api::PortProtocol;
 use ipnetwork::Ipv4Network;
 use model::IfName;
-use policy::{Allow, Direction, Guard, Plan};
+use policy::{Allow, Direction, Guard, MemberSets, Plan};
 
 use super::allowing::{View, add_members, allowing, shape};
 use super::denials::{UNSEEN, report};
@@ -46,6 +46,7 @@ const SYN: u8 = 0x02;
 
 pub(super) fn table(
     plan: &Plan,
+    members: &MemberSets,
     version: &Version,
     device: &IfName,
     vxlan_port: Option<u16>,
@@ -72,6 +73,11 @@ pub(super) fn table(
         only_reports: plan.audits,
         ..isolating(ip, &BTreeSet::new())
     };
+    let rules = plan
+        .guards
+        .values()
+        .flat_map(|guard| guard.ingress.iter().chain(&guard.egress));
+    add_members(&mut table, version, members, rules.flatten());
     table.chains.insert("deny".to_owned(), deny(plan, denied));
     table.chains.insert(UNSEEN.to_owned(), unseen(plan, device));
     let ends = [ip.source(), ip.destination()];
@@ -192,7 +198,7 @@ fn part(version: &Version, address: Ipv4Addr, guard: &Guard, parts: &mut SharedP
         let Some(allows) = guard.rules(direction) else {
             continue;
         };
-        add_members(&mut table, version, allows);
+
         for view in VIEWS {
             // It is named after its rules, so that containers share it, and other chains can change without it.
             let shared = format!("rules-{}", shape(version, allows, (direction, view)));

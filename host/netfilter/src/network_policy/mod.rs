@@ -18,7 +18,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use link::Links;
-use policy::{Ipv6Rules, Plan, Rulebook};
+use policy::{Ipv6Rules, MemberSets, Plan, Rulebook};
 use tokio::sync::watch;
 
 pub use self::denials::{read_denials, read_log};
@@ -74,28 +74,41 @@ impl PolicyTables {
     ///
     /// An error has its cause and its remedy.
     pub async fn set_connections(&self, plan: Option<&Plan>) -> Result<(), String> {
-        self.set_connections_in(Purpose::Policy, plan.map(|plan| (plan, Version::Ipv4)))
-            .await
+        let rulebook = plan.map(|plan| Rulebook::of(Arc::new(plan.clone())));
+        self.set_ipv4_connections(rulebook.as_ref()).await
+    }
+
+    /// Like [`Self::set_connections`], for a plan that has the members of its selectors beside it
+    pub async fn set_ipv4_connections(&self, rulebook: Option<&Rulebook>) -> Result<(), String> {
+        let plan = rulebook.map(|rulebook| (&*rulebook.plan, &rulebook.members, Version::Ipv4));
+        self.set_connections_in(Purpose::Policy, plan).await
     }
 
     /// Like [`Self::set_connections`], for IPv6
     pub async fn set_ipv6_connections(&self, rules: Option<&Ipv6Rules>) -> Result<(), String> {
-        let plan = rules.map(|rules| (&*rules.plan, Version::Ipv6(Arc::clone(&rules.twins))));
+        let plan = rules.map(|rules| {
+            (
+                &*rules.plan,
+                &rules.members,
+                Version::Ipv6(Arc::clone(&rules.twins)),
+            )
+        });
         self.set_connections_in(Purpose::Ipv6Policy, plan).await
     }
 
     async fn set_connections_in(
         &self,
         purpose: Purpose,
-        plan: Option<(&Plan, Version)>,
+        plan: Option<(&Plan, &MemberSets, Version)>,
     ) -> Result<(), String> {
         let table = plan
-            .filter(|(plan, _version)| plan.isolated() > 0)
-            .map(|(plan, version)| {
+            .filter(|(plan, ..)| plan.isolated() > 0)
+            .map(|(plan, members, version)| {
                 let index = version.ip() as usize;
                 let parts = &mut lock(&self.address_parts)[index];
                 connections::table(
                     plan,
+                    members,
                     &version,
                     self.tables.device(),
                     self.vxlan_port,

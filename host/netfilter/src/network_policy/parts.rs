@@ -14,7 +14,7 @@ pub(super) struct Parts<Key, Input> {
 
 /// The parts inside those, by a digest of all that they depend on
 ///
-/// They stay while the members of a selector change, which changes the input of each container that it serves.
+/// Containers with equal rules share them.
 #[derive(Debug, Default)]
 pub(super) struct SharedParts(BTreeMap<String, Weak<Table>>);
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use api::PortProtocol;
 use link::HOST_END_PREFIX;
 use model::Mac;
-use policy::{Allow, Direction, Given, Guard, Rulebook, Sources, Twins};
+use policy::{Allow, Direction, GivenSets, Guard, Plan, Rulebook, Sources, Twins};
 
 use self::ipv6::Ipv6Port;
 use super::allowing::{View, add_members, allowing, digest, shape};
@@ -18,13 +18,10 @@ use super::denials::{Refusal, report};
 use super::parts::{Parts, SharedParts};
 use super::version::Version;
 use crate::tables::rule::{
-    ACCEPT, ARP_SENDER_ADDRESS, ARP_SENDER_MAC, DESTINATION_MAC, DROP, ETHER_TYPE, Field, INPUT_DEVICE, Ip,
-    OUTPUT_DEVICE, Rule, SOURCE_MAC, Statement, count, goto,
+    ACCEPT, ARP_SENDER_ADDRESS, ARP_SENDER_MAC, DESTINATION_MAC, DROP, ETHER_TYPE, Field, GROUP_BIT,
+    INPUT_DEVICE, Ip, OUTPUT_DEVICE, Rule, SOURCE_MAC, Statement, count, goto,
 };
 use crate::tables::{Chain, Counter, Hook, Set, Table};
-
-/// The bit of a MAC address that makes it one of broadcast or multicast
-const GROUP_BIT: Mac = Mac::new([1, 0, 0, 0, 0, 0]);
 
 /// Priority before br_netfilter, and so before conntrack; no chain of others should have it, or that of the copy
 const PRIORITY: i32 = -312;
@@ -86,11 +83,17 @@ pub(super) fn table(rulebook: &Rulebook, closes: bool, forged: &Counter, parts: 
         ..Table::default()
     };
     add_refusals(&mut table, if plan.audits { ACCEPT } else { DROP }, forged);
-    let given = &rulebook.given;
-    add_given(&mut table, &Version::Ipv4, given);
-    table
-        .sets
-        .extend(given.macs.iter().map(|macs| (MACS.to_owned(), Set::macs(macs))));
+    add_members(
+        &mut table,
+        &Version::Ipv4,
+        &rulebook.members,
+        rules_for_groups(plan),
+    );
+    let given = rulebook.given.sets();
+    add_given(&mut table, &Version::Ipv4, &given);
+    if rulebook.given.macs.is_some() {
+        table.sets.insert(MACS.to_owned(), Set::shared_macs(given.macs));
+    }
     let mut of_unchecked_hosts = rulebook
         .ipv6
         .as_ref()
@@ -179,7 +182,7 @@ fn add_refusals(table: &mut Table, verdict: Statement, forged: &Counter) {
 }
 
 /// Adds the addresses of the network, and the chain for foreign sources: [`policy::Given::spares_packet`]
-fn add_given(table: &mut Table, version: &Version, addresses: &Given) {
+fn add_given(table: &mut Table, version: &Version, addresses: &GivenSets) {
     let [given, isolated] = [GIVEN, ISOLATED].map(|stem| version.name(stem));
     let source = version.ip().source();
     let destination = version.ip().destination();
@@ -206,6 +209,13 @@ fn refuse(refusal: Refusal) -> Statement {
     goto(refusal.name())
 }
 
+fn rules_for_groups(plan: &Plan) -> impl Iterator<Item = &Allow> {
+    plan.guards
+        .values()
+        .flat_map(|guard| guard.ingress.iter().flatten())
+        .filter(|allow| allow.concerns_groups())
+}
+
 /// Adds the chain for [`policy::Guard::hears_group`], and returns its name
 fn add_groups(
     table: &mut Table,
@@ -222,7 +232,7 @@ fn add_groups(
     for ports in allows.iter_mut().filter_map(|allow| allow.ports.as_mut()) {
         ports.retain(|range| range.protocol == PortProtocol::Udp);
     }
-    add_members(table, version, &allows);
+
     let name = format!("groups-{}", shape(version, &allows, passes_multicast));
     parts.add(table, &name, |part| {
         let ip = version.ip();

@@ -1,11 +1,10 @@
 //! The addresses that those of a plan stand for.
 
-use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use ipnetwork::{IpNetwork, Ipv4Network};
-use policy::Twins;
+use policy::{TrieSet, Twins};
 
 use crate::tables::Set;
 use crate::tables::rule::Ip;
@@ -57,7 +56,7 @@ impl Version {
     }
 
     /// Returns the set with the addresses of some containers
-    pub(super) fn set(&self, addresses: &Arc<BTreeSet<Ipv4Addr>>) -> Set {
+    pub(super) fn set(&self, addresses: &TrieSet<Ipv4Addr>) -> Set {
         match self {
             Self::Ipv4 => Set::shared(addresses),
             Self::Ipv6(twins) => Set::derived(twins.prefix(), addresses),

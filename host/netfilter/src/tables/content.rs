@@ -1,11 +1,14 @@
 //! The content of a table.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
+use std::time::Duration;
 
 use ipnetwork::IpNetwork;
 use model::{IfName, Ipv6Prefix, Mac};
+use policy::TrieSet;
 
 use super::Counter;
 use super::rule::{Constant, Ip, Rule, Statement, Verdict, device_bytes, goto};
@@ -72,7 +75,8 @@ pub(crate) struct Set {
     pub(super) kind: SetKind,
     pub(super) elements: BTreeSet<Element>,
     /// Further elements, which may be too many to copy or compare at each change
-    pub(super) members: Arc<BTreeSet<Ipv4Addr>>,
+    pub(super) members: TrieSet<Ipv4Addr>,
+    pub(super) macs: TrieSet<Mac>,
     /// The members stand for the IPv6 addresses that are derived from them
     pub(super) prefix: Option<Ipv6Prefix>,
 }
@@ -84,6 +88,9 @@ pub(super) enum Key {
     Port,
     Device,
     Mac,
+    EtherType,
+    /// The name of a device, then a MAC address in eight bytes
+    DeviceAndMac,
     /// Two addresses, then a protocol and a port in four bytes each
     Attempt(Ip),
     /// The last 32 bits of the target of a neighbor advertisement
@@ -91,13 +98,15 @@ pub(super) enum Key {
 }
 
 /// An element of a set, with keys as the kernel has them
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Element {
     Key(Vec<u8>),
     /// The first and the last key
     Range(Vec<u8>, Vec<u8>),
     /// A key, and the chain to jump to
     Jump(Vec<u8>, String),
+    /// Another element, and the MAC address that it stands for
+    ToMac(Box<Self>, Mac),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -105,10 +114,14 @@ pub(super) enum SetKind {
     Values,
     Intervals,
     Verdicts,
-    /// Rules add the elements, and the kernel removes them after some seconds
+    /// A map to MAC addresses
+    Macs,
+    /// The same from ranges
+    IntervalMacs,
+    /// Rules add the elements, and the kernel removes them after some time
     Recent {
         size: u32,
-        seconds: u32,
+        timeout: Duration,
     },
 }
 
@@ -116,6 +129,16 @@ impl Table {
     pub(crate) fn with_set(mut self, name: &str, set: Set) -> Self {
         self.sets.insert(name.to_owned(), set);
         self
+    }
+
+    /// Adds a map under a name that changes with its elements, and returns that name
+    ///
+    /// A saved ruleset would fail to load as a whole if one of its keys had another value in the kernel's map.
+    pub(crate) fn add_map(&mut self, stem: &str, map: Set) -> String {
+        let digest = BuildHasherDefault::<DefaultHasher>::new().hash_one(&map.elements);
+        let name = format!("{stem}-{digest:016x}");
+        self.sets.insert(name.clone(), map);
+        name
     }
 
     /// Returns true if it has the same counters and quotas, so that it can become the other without a replacement
@@ -242,7 +265,8 @@ impl Set {
             has_pairs: false,
             kind,
             elements: elements.into_iter().collect(),
-            members: Arc::default(),
+            members: TrieSet::default(),
+            macs: TrieSet::default(),
             prefix: None,
         }
     }
@@ -288,7 +312,14 @@ impl Set {
 
     /// Returns a set in which rules record up to `size` connections for some seconds
     pub(crate) fn recent_attempts(ip: Ip, size: u32, seconds: u32) -> Self {
-        Self::new(Key::Attempt(ip), SetKind::Recent { size, seconds }, [])
+        Self::new(
+            Key::Attempt(ip),
+            SetKind::Recent {
+                size,
+                timeout: Duration::from_secs(seconds.into()),
+            },
+            [],
+        )
     }
 
     /// Returns a set of names of devices
@@ -316,15 +347,15 @@ impl Set {
     }
 
     /// Returns a set of IPv4 addresses without copying them
-    pub(crate) fn shared(addresses: &Arc<BTreeSet<Ipv4Addr>>) -> Self {
+    pub(crate) fn shared(addresses: &TrieSet<Ipv4Addr>) -> Self {
         Self {
-            members: Arc::clone(addresses),
+            members: addresses.clone(),
             ..Self::new(Key::Address(Ip::V4), SetKind::Values, [])
         }
     }
 
     /// Like [`Self::shared`], for the IPv6 addresses that are derived from these
-    pub(crate) fn derived(prefix: Ipv6Prefix, addresses: &Arc<BTreeSet<Ipv4Addr>>) -> Self {
+    pub(crate) fn derived(prefix: Ipv6Prefix, addresses: &TrieSet<Ipv4Addr>) -> Self {
         Self {
             key: Key::Address(Ip::V6),
             prefix: Some(prefix),
@@ -333,10 +364,18 @@ impl Set {
     }
 
     /// Like [`Self::shared`], for a lookup of [`TARGET_SUFFIX`](super::rule::TARGET_SUFFIX)
-    pub(crate) fn target_suffixes(addresses: &Arc<BTreeSet<Ipv4Addr>>) -> Self {
+    pub(crate) fn target_suffixes(addresses: &TrieSet<Ipv4Addr>) -> Self {
         Self {
             key: Key::TargetSuffix,
             ..Self::shared(addresses)
+        }
+    }
+
+    /// Like [`Self::shared`], for MAC addresses
+    pub(crate) fn shared_macs(macs: TrieSet<Mac>) -> Self {
+        Self {
+            macs,
+            ..Self::macs(&BTreeSet::new())
         }
     }
 
@@ -355,6 +394,50 @@ impl Set {
 
     /// Returns a set in which rules record up to `size` addresses for some seconds
     pub(crate) fn recent(ip: Ip, size: u32, seconds: u32) -> Self {
-        Self::new(Key::Address(ip), SetKind::Recent { size, seconds }, [])
+        Self::new(
+            Key::Address(ip),
+            SetKind::Recent {
+                size,
+                timeout: Duration::from_secs(seconds.into()),
+            },
+            [],
+        )
+    }
+
+    /// Like [`Self::recent`], for pairs of addresses
+    pub(crate) fn recent_pairs(ip: Ip, size: u32, timeout: Duration) -> Self {
+        Self {
+            has_pairs: true,
+            ..Self::new(Key::Address(ip), SetKind::Recent { size, timeout }, [])
+        }
+    }
+
+    /// Returns a set of Ethernet types that the kernel empties after some time
+    pub(crate) fn expiring_types(types: &[u16], timeout: Duration) -> Self {
+        let size = u16::MAX.into();
+        Self::new(
+            Key::EtherType,
+            SetKind::Recent { size, timeout },
+            types.iter().map(Element::of),
+        )
+    }
+
+    pub(crate) fn devices_with_macs<'a>(pairs: impl Iterator<Item = (&'a IfName, Mac)>) -> Self {
+        let pairs =
+            pairs.map(|(device, mac)| Element::Key([device.bytes(), mac.bytes(), vec![0; 2]].concat()));
+        Self::new(Key::DeviceAndMac, SetKind::Values, pairs)
+    }
+
+    /// Returns a map from addresses of one IP version to MAC addresses
+    pub(crate) fn macs_by_address(ip: Ip, macs: impl Iterator<Item = (IpAddr, Mac)>) -> Self {
+        let elements = macs.map(|(address, mac)| Element::ToMac(Element::of(&address).into(), mac));
+        Self::new(Key::Address(ip), SetKind::Macs, elements)
+    }
+
+    /// The same from ranges, each with its first and last address; they do not overlap
+    pub(crate) fn macs_by_range(ip: Ip, macs: impl Iterator<Item = (IpAddr, IpAddr, Mac)>) -> Self {
+        let elements =
+            macs.map(|(first, last, mac)| Element::ToMac(Element::range(&first, &last).into(), mac));
+        Self::new(Key::Address(ip), SetKind::IntervalMacs, elements)
     }
 }

@@ -2,6 +2,8 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
+use policy::{TrieKey, TrieSet};
+
 use super::TableError;
 use super::change::Change;
 use super::content::{Element, Set, SetKind, Table};
@@ -57,19 +59,22 @@ impl Encoder<'_> {
             }
             None => self.add_set(name, new),
         }
-        let members = new.members.iter().map(|address| new.member(*address));
-        self.add_elements(name, new.elements.iter().cloned().chain(members));
+        let members = new.members.keys().map(|address| new.member(address));
+        let macs = new.macs.keys().map(|mac| Element::of(&mac));
+        self.add_elements(name, new.elements.iter().cloned().chain(members).chain(macs));
     }
 }
 
 impl Set {
     /// Returns the elements that another set lacks
     fn without<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = Element> + 'a {
-        let members = self
-            .members
-            .difference(&other.members)
-            .map(|address| self.member(*address));
-        self.elements.difference(&other.elements).cloned().chain(members)
+        let members = only_in(&self.members, &other.members).map(|address| self.member(address));
+        let macs = only_in(&self.macs, &other.macs).map(|mac| Element::of(&mac));
+        self.elements
+            .difference(&other.elements)
+            .cloned()
+            .chain(members)
+            .chain(macs)
     }
 
     fn member(&self, address: Ipv4Addr) -> Element {
@@ -79,4 +84,8 @@ impl Set {
                 .map_or(IpAddr::V4(address), |prefix| prefix.address(address).into()),
         )
     }
+}
+
+fn only_in<K: TrieKey>(set: &TrieSet<K>, other: &TrieSet<K>) -> impl Iterator<Item = K> {
+    set.differences(other).into_iter().filter(|key| set.contains(key))
 }

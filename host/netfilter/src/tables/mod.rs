@@ -24,7 +24,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use api::RepairKind;
-use model::IfName;
+use model::{Bucket, IfName, Rate};
 use netlink::netfilter::{NftOwner, RulesetWatch};
 use service::repairs::Repairs;
 use tokio::sync::{Mutex, watch};
@@ -48,6 +48,13 @@ const BURST_DELAY: Duration = Duration::from_millis(100);
 const RETRY: Duration = Duration::from_secs(5);
 /// Interval of checks without a reported change
 const AUDIT_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Rate at which weaved's own writes cause a check of the tables that are not urgent, and the delay of one beyond it
+const CHECKS: Rate = Rate {
+    per_second: 0.5,
+    burst: 20.0,
+};
+const CHECK_DELAY: Duration = Duration::from_secs(2);
 
 /// Result of the last attempt to write a table
 pub(crate) type Outcome = Result<(), TableError>;
@@ -96,17 +103,24 @@ impl Tables {
         let mut changes = RuleChanges::new(|| RulesetWatch::of_prefix(self.device.as_str()));
         let mut failures = self.failures();
         let mut next_audit = Instant::now();
+        let mut checks = Bucket::full(CHECKS, std::time::Instant::now());
+        let mut is_delayed = false;
         loop {
             // Each write of weaved is reported too, and must not cost a reading of all rules.
             let has_written = self.has_written.swap(false, Ordering::Relaxed);
-            let check = match has_written && Instant::now() < next_audit {
+            let check = match (has_written || is_delayed) && Instant::now() < next_audit {
                 true => Check::Outline,
                 false => Check::Whole,
             };
             if check == Check::Whole {
                 next_audit = Instant::now() + AUDIT_INTERVAL;
             }
-            let pause = if self.repair_each(&Purpose::ALL, check).await {
+            is_delayed =
+                has_written && check == Check::Outline && !checks.take(CHECKS, std::time::Instant::now());
+            let pause = if is_delayed {
+                self.repair_each(&Purpose::FIRST, check).await;
+                CHECK_DELAY
+            } else if self.repair_each(&Purpose::ALL, check).await {
                 AUDIT_INTERVAL
             } else {
                 RETRY
@@ -114,7 +128,7 @@ impl Tables {
             tokio::select! {
                 () = tokio::time::sleep(pause) => {}
                 () = changes.changed() => {
-                    self.repair_each(&Purpose::URGENT, Check::Outline).await;
+                    self.repair_each(&Purpose::FIRST, Check::Outline).await;
                     tokio::time::sleep(BURST_DELAY).await;
                 }
                 _always_ok = failures.changed() => {}
@@ -272,7 +286,11 @@ pub(crate) fn set_chain_once(table: &str, name: &str, chain: &Chain) -> Result<(
 /// Removes all tables from a host that leaves the network; a failure does not stop the removal of the rest
 pub(crate) async fn remove(device: &IfName) -> Result<(), TableError> {
     let mut removed = Ok(());
-    for purpose in Purpose::ALL {
+    // A transient table is locked until its process ends.
+    for purpose in Purpose::ALL
+        .into_iter()
+        .filter(|purpose| *purpose != Purpose::Groups)
+    {
         removed = removed.and(write(&purpose.place(device), &mut None, &mut None, None).await);
     }
     removed

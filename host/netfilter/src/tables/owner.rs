@@ -70,18 +70,21 @@ impl Owner {
         let steps = match place.role {
             Role::Lasting | Role::Copy => change.in_steps(),
             // The other tables drop a packet that meets an empty chain, and so need no such care.
-            Role::Single => vec![change],
+            Role::Single | Role::Transient => vec![change],
         };
         let copy = self.copy.take().map(|_content| place.copy());
-        for step in &steps {
-            let mut batch = place.batch();
-            for place in [place].into_iter().chain(&copy) {
-                place.encoder(&mut batch).change(step)?;
-            }
-            self.commit(batch).await?;
+        let transactions = steps.len();
+        for step in steps {
+            let places = Vec::from_iter([place].into_iter().chain(&copy).cloned());
+            let encode = move |batch: &mut NftBatch| {
+                places
+                    .iter()
+                    .try_for_each(|place| place.encoder(batch).change(&step))
+            };
+            self.encode_and_commit(place.batch(), encode).await?;
         }
         self.copy = copy.map(|_place| Arc::clone(table));
-        Ok(steps.len())
+        Ok(transactions)
     }
 
     /// Writes the whole table
@@ -90,9 +93,16 @@ impl Owner {
     pub(super) async fn replace(&mut self, place: &Place, table: &Arc<Table>) -> Result<(), TableError> {
         let copy = self.keeps_copy(table).then_some(table);
         self.commit_with_copy(place.batch(), place, copy).await?;
-        let mut batch = place.batch();
-        push(&mut batch, (place, TableFlags::empty()), None, table)?;
-        self.commit(batch).await
+        let flags = if place.role == Role::Transient {
+            TableFlags::Owner
+        } else {
+            TableFlags::empty()
+        };
+        let batch = place.batch();
+        let place = place.clone();
+        let table = Arc::clone(table);
+        self.encode_and_commit(batch, move |batch| push(batch, (&place, flags), None, &table))
+            .await
     }
 
     /// Removes the table and its copy
@@ -113,24 +123,41 @@ impl Owner {
         copy: Option<&Arc<Table>>,
     ) -> Result<(), TableError> {
         let place = place.copy();
-        match (copy, self.copy.take()) {
-            (Some(copy), previous) => {
-                push(&mut batch, (&place, TableFlags::Owner), previous.as_deref(), copy)?
-            }
-            (None, _) if self.may_have_copy => place.encoder(&mut batch).remove_table(),
-            (None, _) => {}
+        if copy.is_none() && self.may_have_copy {
+            place.encoder(&mut batch).remove_table();
         }
         self.may_have_copy |= copy.is_some();
-        self.commit(batch).await?;
+        let previous = self.copy.take();
+        let next = copy.cloned();
+        let encode = move |batch: &mut NftBatch| {
+            next.map_or(Ok(()), |next| {
+                push(batch, (&place, TableFlags::Owner), previous.as_deref(), &next)
+            })
+        };
+        self.encode_and_commit(batch, encode).await?;
         (self.copy, self.may_have_copy) = (copy.cloned(), copy.is_some());
         Ok(())
     }
 
     async fn commit(&self, batch: NftBatch) -> Result<(), TableError> {
+        self.encode_and_commit(batch, |_batch| Ok(())).await
+    }
+
+    /// Completes a batch on the thread that sends it: the sets of a large network take longer than heartbeats can wait
+    async fn encode_and_commit(
+        &self,
+        mut batch: NftBatch,
+        encode: impl FnOnce(&mut NftBatch) -> Result<(), TableError> + Send + 'static,
+    ) -> Result<(), TableError> {
         let socket = Arc::clone(&self.socket);
-        let committed = tokio::task::spawn_blocking(move || socket.run(&batch)).await;
+        let commit = move || {
+            encode(&mut batch)?;
+            Ok(socket.run(&batch)?)
+        };
         // Only the end of the runtime cancels the call.
-        Ok(committed.unwrap_or(Err(RequestError::TimedOut))?)
+        tokio::task::spawn_blocking(commit)
+            .await
+            .unwrap_or_else(|_cancelled| Err(RequestError::TimedOut.into()))
     }
 }
 

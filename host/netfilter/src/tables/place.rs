@@ -23,13 +23,18 @@ pub(crate) enum Purpose {
     NoTrack,
     Ipv6,
     Trace,
+    Requests,
+    Groups,
+    Routes,
 }
 
 impl Purpose {
-    pub(super) const ALL: [Self; 11] = [
+    pub(super) const ALL: [Self; 14] = [
         Self::Policy,
         Self::Ipv6Policy,
         Self::Ports,
+        // Restored after the masquerading, it would let selected containers leave with the source of this host.
+        Self::Routes,
         Self::Filter,
         Self::Masquerade,
         Self::Ipv6Masquerade,
@@ -38,10 +43,15 @@ impl Purpose {
         Self::NoTrack,
         Self::Ipv6,
         Self::Trace,
+        Self::Requests,
+        Self::Groups,
     ];
 
     /// Tables without which containers are open
     pub(super) const URGENT: [Self; 3] = [Self::Policy, Self::Ipv6Policy, Self::Ports];
+
+    /// Tables that are restored without a delay
+    pub(super) const FIRST: [Self; 4] = [Self::Policy, Self::Ipv6Policy, Self::Ports, Self::Routes];
 
     /// Returns the name of the table
     pub(crate) fn table(self, device: &IfName) -> String {
@@ -54,6 +64,10 @@ impl Purpose {
             Self::NoTrack => "-notrack",
             Self::Ipv6 => "-ipv6",
             Self::Trace => "-trace",
+            Self::Routes => "-routes",
+            Self::Requests => "-requests",
+            // The name of a locked table ends with a space; see `Place::copy`.
+            Self::Groups => "-groups ",
         };
         format!("{device}{suffix}")
     }
@@ -70,10 +84,14 @@ impl Purpose {
     /// Returns true if the table has a say about packets after the first one of their connection
     pub(crate) const fn affects_verdicts(self) -> bool {
         match self {
-            Self::Policy | Self::Ipv6Policy | Self::Ports | Self::Filter | Self::NoTrack => true,
+            Self::Policy | Self::Ipv6Policy | Self::Ports | Self::Filter | Self::NoTrack | Self::Routes => {
+                true
+            }
             // These also keep networks apart.
             Self::Masquerade | Self::Ipv6Masquerade => true,
-            Self::NoNat | Self::Ipv6 | Self::Ipv6Transit | Self::Trace => false,
+            Self::NoNat | Self::Ipv6 | Self::Ipv6Transit | Self::Trace | Self::Requests | Self::Groups => {
+                false
+            }
         }
     }
 
@@ -86,14 +104,15 @@ impl Purpose {
         Place {
             family: match self {
                 Self::Masquerade | Self::Policy => Family::Ipv4,
-                Self::Ports => Family::Bridge,
+                Self::Ports | Self::Requests | Self::Groups => Family::Bridge,
                 // Each chain costs time for all packets of its family.
                 Self::Ipv6 | Self::Ipv6Masquerade | Self::Ipv6Transit | Self::Ipv6Policy => Family::Ipv6,
-                Self::Filter | Self::NoNat | Self::NoTrack | Self::Trace => Family::Inet,
+                Self::Filter | Self::NoNat | Self::NoTrack | Self::Trace | Self::Routes => Family::Inet,
             },
             name: self.table(device),
             role: match Self::URGENT.contains(&self) {
                 true => Role::Lasting,
+                false if self == Self::Groups => Role::Transient,
                 false => Role::Single,
             },
         }
@@ -118,7 +137,7 @@ impl Family {
 }
 
 /// Family and name of a table
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Place {
     pub(super) family: Family,
     pub(super) name: String,
@@ -134,6 +153,8 @@ pub(super) enum Role {
     Lasting,
     /// It is that copy
     Copy,
+    /// It has no copy, and is locked itself, so that it ends with weaved
+    Transient,
 }
 
 /// The mark of a packet between the copy and the table; it has none of the bits of kube-proxy and of CNI plugins
@@ -143,7 +164,7 @@ impl Role {
     /// Returns the priority of a base chain; the copy comes right before the table
     pub(super) const fn priority(self, of_table: i32) -> i32 {
         match self {
-            Self::Single | Self::Lasting => of_table,
+            Self::Single | Self::Lasting | Self::Transient => of_table,
             Self::Copy => of_table - 1,
         }
     }
@@ -153,7 +174,7 @@ impl Role {
     /// A packet that has a mark of others keeps it, and passes both.
     pub(super) fn marking_rule(self) -> Option<Rule> {
         match self {
-            Self::Single => None,
+            Self::Single | Self::Transient => None,
             Self::Copy => Some(vec![has_mark(0), Statement::SetMark(JUDGED_MARK)]),
             Self::Lasting => Some(vec![has_mark(JUDGED_MARK), Statement::SetMark(0), ACCEPT]),
         }
@@ -203,7 +224,16 @@ impl Place {
     /// Returns the fingerprint of the kernel's table, which should have this content; none if it does not exist
     pub(super) fn fingerprint(&self, table: Option<&Table>) -> io::Result<Option<u64>> {
         let joined = table.map(|table| table.joined_with(|_part| true));
-        let sets = joined.as_ref().map(written_sets).unwrap_or_default();
+        let is_only_guard = table.is_some_and(|table| !table.only_reports);
+        let limit = if is_only_guard {
+            usize::MAX
+        } else {
+            COMPARED_MEMBERS
+        };
+        let sets = joined
+            .as_ref()
+            .map(|joined| written_sets(joined, limit))
+            .unwrap_or_default();
         self.open()?.fingerprint(&base_chains(table), &sets)
     }
 
@@ -211,17 +241,26 @@ impl Place {
     pub(super) fn differs_from_copy(&self, table: &Table) -> io::Result<bool> {
         let joined = table.joined_with(|_part| true);
         let content = |place: &Self| {
-            place
-                .open()?
-                .content(&base_chains(Some(table)), &written_sets(&joined))
+            place.open()?.content(
+                &base_chains(Some(table)),
+                &written_sets(&joined, COMPARED_MEMBERS),
+            )
         };
         Ok(content(self)? != content(&self.copy())?)
     }
 }
 
-/// Returns the sets whose elements weaved writes
-fn written_sets(table: &Table) -> Vec<&str> {
-    let sets = table.sets.iter();
+/// Size above which a set is not read back while a change of it would open nothing
+///
+/// The kernel walks a set from its start for each part of a dump, so the time grows with the square of its size.
+const COMPARED_MEMBERS: usize = 8192;
+
+/// Returns the sets whose elements weaved writes, up to a number of members
+fn written_sets(table: &Table, limit: usize) -> Vec<&str> {
+    let sets = table
+        .sets
+        .iter()
+        .filter(|(_name, set)| set.members.len() + set.macs.len() <= limit);
     let sets = sets.filter(|(_name, set)| !matches!(set.kind, SetKind::Recent { .. }));
     sets.map(|(name, _set)| name.as_str()).collect()
 }

@@ -25,6 +25,8 @@ pub(crate) const DESTINATION_MAC: Field<Mac> = Field::of(Source::Mac(End::Destin
 pub(crate) const ETHER_TYPE: Field<u16> = Field::of(Source::EtherType);
 pub(crate) const ARP_SENDER_MAC: Field<Mac> = Field::of(Source::ArpSenderMac);
 pub(crate) const ARP_SENDER_ADDRESS: Field<IpAddr> = Field::of(Source::ArpSenderAddress);
+pub(crate) const ARP_TARGET_ADDRESS: Field<IpAddr> = Field::of(Source::ArpTargetAddress);
+pub(crate) const ARP_OPERATION: Field<u16> = Field::of(Source::ArpOperation);
 pub(crate) const PROTOCOL: Field<u8> = Field::of(Source::Protocol);
 pub(crate) const TCP_FLAGS: Field<u8> = Field::of(Source::TcpFlags);
 pub(crate) const ICMPV6_TYPE: Field<u8> = Field::of(Source::Icmpv6Type);
@@ -40,6 +42,9 @@ pub(crate) const VXLAN_FLAGS: Field<u32> = Field::of(Source::VxlanFlags);
 pub(crate) const CONNECTION_PROTOCOL: Field<u8> = Field::of(Source::ConnectionProtocol);
 /// Port on which the server of a connection listens, after any translation
 pub(crate) const SERVER_PORT: Field<u16> = Field::of(Source::ServerPort);
+
+/// The bit of a MAC address that makes it one of broadcast or multicast
+pub(crate) const GROUP_BIT: Mac = Mac::new([1, 0, 0, 0, 0, 0]);
 
 /// The link-local addresses of IPv6
 pub(crate) const LINK_LOCAL: IpNetwork = IpNetwork::V6(
@@ -96,6 +101,8 @@ pub(crate) enum Source {
     EtherType,
     ArpSenderMac,
     ArpSenderAddress,
+    ArpTargetAddress,
+    ArpOperation,
     Address(End, Ip),
     /// A port of the protocol with this number
     Port(End, u8),
@@ -155,6 +162,16 @@ pub(crate) enum Statement {
     },
     /// Adds the value of the source to a named set, or renews it there
     Record(Source, &'static str),
+    /// The same for the values of two sources
+    RecordPair([Source; 2], &'static str),
+    /// Removes the values of two sources from a named set
+    ForgetPair([Source; 2], &'static str),
+    /// Replaces the destination MAC address of a frame on a bridge
+    SetDestination(Mac),
+    /// The same with the address that a named map has for the value of the source; fails without one
+    MapDestination(Source, String),
+    /// Has the host's own stack take a frame for a broadcast, whichever address it came with
+    TreatAsBroadcast,
     /// Adds the client, the server, the protocol and the port of the connection to a set of attempts
     RecordAttempt(Ip, &'static str),
     Masquerade {
@@ -162,6 +179,8 @@ pub(crate) enum Statement {
     },
     /// Translates an address to itself, which keeps later rules from translating it
     KeepAddress(End, Ip),
+    /// Translates the source, and keeps its port if that is free
+    SetSource(IpAddr),
     /// Translates the destination
     Redirect(SocketAddr),
     /// Replaces the mark of the packet
@@ -327,7 +346,7 @@ impl<T: Constant> Field<T> {
     }
 
     /// Passes if a set has the pair of this field and another one
-    pub(crate) fn with_other_is_in(self, other: Self, set: &str) -> Statement {
+    pub(crate) fn with_other_is_in<U>(self, other: Field<U>, set: &str) -> Statement {
         lookup(&[self.0, other.0], set, false)
     }
 
@@ -342,6 +361,23 @@ impl<T: Constant> Field<T> {
 
     pub(crate) const fn record_in(self, set: &'static str) -> Statement {
         Statement::Record(self.0, set)
+    }
+
+    pub(crate) const fn with_other_record_in(self, other: Self, set: &'static str) -> Statement {
+        Statement::RecordPair([self.0, other.0], set)
+    }
+
+    pub(crate) const fn with_other_forget_in(self, other: Self, set: &'static str) -> Statement {
+        Statement::ForgetPair([self.0, other.0], set)
+    }
+
+    pub(crate) fn selects_destination(self, map: &str) -> Statement {
+        Statement::MapDestination(self.0, map.to_owned())
+    }
+
+    /// Passes if the bits of a mask have another value
+    pub(crate) fn has_other_bits(self, mask: &T, value: &T) -> Statement {
+        self.masked(mask, Test::NotEqual(value.bytes()))
     }
 
     fn masked(self, mask: &T, test: Test) -> Statement {

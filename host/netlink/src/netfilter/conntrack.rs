@@ -56,10 +56,7 @@ impl Connection {
         let addresses = attribute(tuple, CTA_TUPLE_IP)?;
         let ports = attribute(tuple, CTA_TUPLE_PROTO)?;
         let end = |at: u16| {
-            let ip = match attribute(addresses, CTA_IP_V4_SRC + at) {
-                Some(ipv4) => IpAddr::from(<[u8; 4]>::try_from(ipv4).ok()?),
-                None => IpAddr::from(<[u8; 16]>::try_from(attribute(addresses, CTA_IP_V6_SRC + at)?).ok()?),
-            };
+            let ip = address_at(addresses, at)?;
             let port = attribute(ports, CTA_PROTO_SRC_PORT + at)?.try_into().ok()?;
             Some(SocketAddr::new(ip, u16::from_be_bytes(port)))
         };
@@ -156,6 +153,19 @@ impl Entries {
         })
     }
 
+    /// Removes the entries that a function chooses by their client, their server, and the client as the server sees it
+    pub fn forget_by_ends(self, is_chosen: impl Fn(IpAddr, IpAddr, IpAddr) -> bool) -> io::Result<u32> {
+        self.forget(&[], |entry| {
+            let original = attribute(attribute(entry, CTA_TUPLE_ORIG)?, CTA_TUPLE_IP)?;
+            let reply = attribute(attribute(entry, CTA_TUPLE_REPLY)?, CTA_TUPLE_IP)?;
+            Some(is_chosen(
+                address_at(original, SOURCE)?,
+                address_at(reply, SOURCE)?,
+                address_at(reply, DESTINATION)?,
+            ))
+        })
+    }
+
     fn unanswered(self, entry: &[u8]) -> Option<FirstPacket> {
         let is_answered = status(entry)? & IPS_SEEN_REPLY != 0;
         self.first_packet(entry).filter(|_packet| !is_answered)
@@ -219,6 +229,13 @@ fn status(entry: &[u8]) -> Option<u32> {
         .try_into()
         .ok()
         .map(u32::from_be_bytes)
+}
+
+fn address_at(addresses: &[u8], end: u16) -> Option<IpAddr> {
+    Some(match attribute(addresses, CTA_IP_V4_SRC + end) {
+        Some(ipv4) => IpAddr::from(<[u8; 4]>::try_from(ipv4).ok()?),
+        None => IpAddr::from(<[u8; 16]>::try_from(attribute(addresses, CTA_IP_V6_SRC + end)?).ok()?),
+    })
 }
 
 // linux/netfilter/nfnetlink_conntrack.h; a type of message begins with its subsystem

@@ -81,11 +81,12 @@ impl State {
 
     /// Returns the samples of a port that do not depend on its stations
     pub(in crate::switch) fn port_samples(&self, port: PortNo) -> Vec<Pattern> {
+        let mut samples = self.request_flood_samples(port);
         if !self.is_local(port) {
-            return Vec::new();
+            return samples;
         }
         let way = Way::of_port(port);
-        let mut samples = finish_samples(Exit::Port(port));
+        samples.extend(finish_samples(Exit::Port(port)));
         samples.extend([0, OVS_CS_F_NEW].map(|state| way.narrow(state_sample(Stage::Sender, state))));
         samples.push(broadcast(Lane::Cleared, way));
         samples

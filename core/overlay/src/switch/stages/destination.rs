@@ -169,7 +169,8 @@ impl State {
     }
 
     /// Returns the flow from this host to a station of a peer
-    fn departure_flow(&self, pattern: Pattern, lane: Lane, peer: ShortId) -> Planned {
+    fn departure_flow(&self, mut pattern: Pattern, lane: Lane, peer: ShortId) -> Planned {
+        pattern.dst_bits = self.block_bits(pattern.dst()).unwrap_or(pattern.dst_bits);
         let tracked = |actions| Planned::new(pattern.of_type(ETH_P_IP), actions, Life::Ahead);
         match (lane, self.departure(peer)) {
             (Lane::Isolated, _) => tracked(judge_sender()),

@@ -14,18 +14,20 @@ use policy::{FrameFault, Guard};
 
 use super::ipv6::is_discovery;
 use super::refusals::addresses;
-use super::{Audience, Finding, Lane, Life, Planned, Stage, Version};
+use super::spread::Spread;
+use super::{Audience, Finding, Lane, Life, Planned, RequestSide, Stage, Version};
 use crate::DropReason;
 use crate::forwarding::is_link_local_group;
 use crate::switch::Place;
 use crate::switch::actions::Copies;
 use crate::switch::decide::State;
 use crate::switch::ingress::{Ingress, Way};
+use crate::switch::steering::Steering;
 
 /// Number of ports in a group of [`Stage::Ports`]
 const GROUP_SIZE: u32 = 32;
 /// Bits of a multicast address that one flow covers: all groups of IPv4 begin alike, and all of IPv6
-const MULTICAST_PREFIX: u64 = 0xffff_0000_0000;
+pub(super) const MULTICAST_PREFIX: u64 = 0xffff_0000_0000;
 
 /// The first of the groups of IPv6, where its neighbor discovery goes
 pub(super) const IPV6_GROUPS: Mac = Mac::new([0x33, 0x33, 0, 0, 0, 0]);
@@ -35,7 +37,7 @@ pub(in crate::switch) fn is_flood(pattern: &Pattern) -> bool {
     match Stage::of(pattern) {
         Some(Stage::Destination(_)) => pattern.in_port.is_some(),
         Some(Stage::Source) => pattern.exact_dst().is_some(),
-        Some(Stage::Ports(..)) => true,
+        Some(Stage::Ports(..) | Stage::Flood) => true,
         Some(
             Stage::Sender
             | Stage::Opening(_)
@@ -44,6 +46,8 @@ pub(in crate::switch) fn is_flood(pattern: &Pattern) -> bool {
             | Stage::Refused
             | Stage::Finish(_)
             | Stage::Deliver(_)
+            | Stage::Target(_)
+            | Stage::Detour
             | Stage::Tree
             | Stage::Demand(_)
             | Stage::Pairs,
@@ -57,9 +61,9 @@ pub(in crate::switch) fn arp_broadcaster(pattern: &Pattern) -> Option<PortNo> {
     let is_broadcast = pattern.ethertype == Some(ETH_P_ARP) && pattern.exact_dst() == Some(Mac::BROADCAST);
     let is_local = Stage::of(pattern) == Some(Stage::Destination(Lane::Cleared));
     let is_discovery = pattern.dst() == IPV6_GROUPS && is_discovery(pattern.icmpv6_type.value());
-    pattern
-        .in_port
-        .filter(|_port| (is_broadcast || is_discovery) && is_local)
+    pattern.in_port.filter(|_port| {
+        (is_broadcast || is_discovery) && is_local || Stage::of(pattern) == Some(Stage::Flood)
+    })
 }
 
 /// The effect of policies on a flood
@@ -91,7 +95,7 @@ impl State {
             pattern.dst_bits = Masked::new(dst.to_bits(), MULTICAST_PREFIX);
         }
         let reach = self.reach(lane, from.way.in_port, packet, &mut pattern);
-        let lists = self.flood_lists(lane, &from, dst, &reach);
+        let lists = self.flood_lists(lane, &from, packet, &reach);
         let mut planned = Planned::with_lists(pattern, lists, reach.life);
         planned.refusal = reach.refusal;
         if let Some(attempt) = reach.denial {
@@ -188,16 +192,20 @@ impl State {
             (_, Some(ETH_P_ARP)) => {}
             (_, Some(ETH_P_IP)) => {
                 reach.audience = Audience::Listening;
-                let ports = guards.ports_for(Version::of(packet));
+                let version = Version::of(packet);
+                let ports = guards.ports_for(version);
                 let sender = ports.get(&in_port).filter(|guard| guard.egress.is_some());
                 if sender.is_some() || guards.ports.values().any(|guard| guard.ingress.is_some()) {
                     let attempt = narrow_to_packet(pattern, packet);
                     reach.life = Life::WhileUsed;
                     reach.denial = sender
-                        .filter(|guard| !guard.sends_to_group(attempt))
+                        .filter(|guard| !guard.sends_to_group_in(guards.members_for(version), attempt))
                         .map(|_guard| attempt);
-                    let hears =
-                        |port: &PortNo| ports.get(port).is_some_and(|guard| guards.hears(guard, attempt));
+                    let hears = |port: &PortNo| {
+                        ports
+                            .get(port)
+                            .is_some_and(|guard| guards.hears(version, guard, attempt))
+                    };
                     let isolated = self.guarded(in_port, |guard| guard.ingress.is_some());
                     let (hearing, refusing): (Vec<_>, Vec<_>) = isolated.partition(hears);
                     reach.refusal = refusing.first().map(|port| (*port, FrameFault::Group(attempt)));
@@ -230,26 +238,36 @@ impl State {
         chosen.map(|(port, _guard)| *port)
     }
 
-    fn flood_lists(&self, lane: Lane, from: &Ingress, dst: Mac, reach: &Reach) -> Vec<Vec<Action>> {
-        let in_port = from.way.in_port;
-        let (audience, is_group) = (reach.audience, dst.is_group());
+    fn flood_lists(&self, lane: Lane, from: &Ingress, packet: &Pattern, reach: &Reach) -> Vec<Vec<Action>> {
         if reach.denial.is_some() && self.enforced().is_some() {
             return Vec::new();
         }
-        // Otherwise conntrack would take the reply for the first packet.
-        let mut actions = Vec::from_iter((lane == Lane::Open && !is_group).then(|| self.commit()));
-        actions.extend(reach.further.iter().copied().map(Action::Output));
-        let own_group = self.is_local(in_port).then(|| group_of(in_port));
-        for group in self.groups() {
-            let mut ports = self.group(group, audience);
-            if Some(group) == own_group {
-                actions.extend(ports.filter(|port| *port != in_port).map(Action::Output));
-            } else if ports.next().is_some() {
-                actions.push(Stage::Ports(audience, group).step());
+        let in_port = from.way.in_port;
+        let is_own = self.is_local(in_port);
+        let mut actions = Vec::new();
+        match (self.spread(packet), &self.steering) {
+            (Spread::Members, Some(steering)) => {
+                return self.to_members(steering, from, packet.dst(), reach).lists();
+            }
+            (Spread::Request, _) if reach.audience == Audience::All => {
+                actions.push(
+                    Stage::Target(if is_own {
+                        RequestSide::Own
+                    } else {
+                        RequestSide::Arrived
+                    })
+                    .step(),
+                );
+            }
+            (_, _) => {
+                // Otherwise conntrack would take the reply for the first packet.
+                actions.extend((lane == Lane::Open && !packet.dst().is_group()).then(|| self.commit()));
+                actions.extend(reach.further.iter().copied().map(Action::Output));
+                actions.extend(self.to_ports(in_port, reach.audience));
+                actions.extend(is_own.then(|| Stage::Tree.step()));
             }
         }
-        if own_group.is_some() {
-            actions.push(Stage::Tree.step());
+        if is_own {
             return vec![actions];
         }
         let mut copies = Copies::default();
@@ -259,6 +277,42 @@ impl State {
             first.splice(0..0, actions);
         }
         lists
+    }
+
+    /// Returns the actions that copy a frame to the ports of an audience, other than its input
+    pub(super) fn to_ports(&self, in_port: PortNo, audience: Audience) -> Vec<Action> {
+        let own_group = self.is_local(in_port).then(|| group_of(in_port));
+        let mut actions = Vec::new();
+        for group in self.groups() {
+            let mut ports = self.group(group, audience);
+            if Some(group) == own_group {
+                actions.extend(ports.filter(|port| *port != in_port).map(Action::Output));
+            } else if ports.next().is_some() {
+                actions.push(Stage::Ports(audience, group).step());
+            }
+        }
+        actions
+    }
+
+    /// Returns the copies for the ports that have joined a multicast group, and for the branches with such hosts
+    fn to_members(&self, steering: &Steering, from: &Ingress, dst: Mac, reach: &Reach) -> Copies {
+        let audience = self.groups().flat_map(|group| self.group(group, reach.audience));
+        let allowed = audience.chain(reach.further.iter().copied());
+        let members =
+            allowed.filter(|port| *port != from.way.in_port && steering.ports.listeners.wants(port, dst));
+        let mut copies = Copies {
+            local: members.collect(),
+            ..Copies::default()
+        };
+        let leads_to_member = |neighbor| {
+            from.source_name.is_none_or(|source| {
+                steering
+                    .hosts
+                    .leads_to_member(&*self.routes, source, neighbor, dst)
+            })
+        };
+        self.add_branches(from, leads_to_member, &mut copies);
+        copies
     }
 
     /// Returns the local ports of a group that belong to an audience

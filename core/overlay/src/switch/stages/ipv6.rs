@@ -127,7 +127,7 @@ impl State {
     pub(in crate::switch) fn ipv6_samples(&self, sample: &Pattern) -> Vec<Pattern> {
         let is_broadcast = sample.dst() == Mac::BROADCAST;
         let has_own_flows = self.tracks_ipv6() && sample.ethertype.is_some() || self.has_ipv6 && is_broadcast;
-        if !has_own_flows {
+        if !has_own_flows || self.is_being_steered(sample) {
             return Vec::new();
         }
         let derived = |ipv4: Masked<u32>| {

@@ -10,9 +10,12 @@ mod destination;
 mod floods;
 mod ipv6;
 mod refusals;
+mod requests;
 mod rules;
 mod source;
+mod spread;
 mod stage;
+mod targets;
 mod verdicts;
 
 use std::net::SocketAddr;
@@ -24,9 +27,12 @@ use policy::{FrameFault, Ipv6Attempt};
 
 pub(super) use self::floods::{arp_broadcaster, is_flood};
 pub(super) use self::ipv6::Version;
+pub(super) use self::requests::{COPY_OF_REQUEST, target_of};
 pub(super) use self::rules::Rules;
 pub(super) use self::source::pair_key;
-pub use self::stage::{Audience, Exit, Lane, RuleId, Stage};
+pub(super) use self::spread::is_for_groups;
+pub use self::stage::{Audience, Exit, Lane, RequestSide, RuleId, Stage};
+pub(super) use self::targets::{Target, Targets};
 use super::decide::State;
 use crate::DropReason;
 
@@ -132,10 +138,14 @@ impl Planned {
 impl State {
     /// Returns the flow for a packet; fails if its input is not, or no longer, one that this host accepts
     pub(super) fn plan(&self, packet: &Pattern) -> Result<Planned, DropReason> {
-        match packet.ethertype == Some(ETH_P_IPV6) && self.tracks_ipv6() {
-            true => self.ipv6_flow(packet),
-            false => self.plan_in_stage(packet),
-        }
+        let has_twin =
+            packet.ethertype == Some(ETH_P_IPV6) && self.tracks_ipv6() && !self.is_being_steered(packet);
+        let planned = if has_twin {
+            self.ipv6_flow(packet)?
+        } else {
+            self.plan_in_stage(packet)?
+        };
+        Ok(self.narrowed_to_spread(planned, packet))
     }
 
     /// Returns the stages of rules for a packet
@@ -150,7 +160,11 @@ impl State {
         };
         match stage {
             Stage::Source => self.source_flow(packet),
+            Stage::Destination(_) if self.is_being_steered(packet) => Ok(self.steered_arrival_flow(packet)),
             Stage::Destination(lane) => self.destination_flow(lane, packet),
+            Stage::Target(side) => Ok(self.target_flow(side, packet)),
+            Stage::Detour => Ok(self.detour_flow()),
+            Stage::Flood => self.request_flood_flow(packet),
             Stage::Sender => self.sender_flow(packet),
             Stage::Opening(id) => Ok(self.opening_flow(id, packet)),
             Stage::Rules(id) => Ok(self.rules_flow(id, packet)),

@@ -3,7 +3,6 @@
 //! An audit has the same patterns and findings as the enforcement, and differs only in the actions.
 
 use std::net::Ipv4Addr;
-use std::ops::Bound::{Excluded, Unbounded};
 
 use openvswitch_sys::{Masked, Pattern, PortNo};
 use policy::{FrameFault, Given, Guard};
@@ -39,15 +38,20 @@ pub(super) fn addresses(packet: &Pattern) -> [Ipv4Addr; 2] {
 ///
 /// A router passes packets of any number of addresses, which so share some flows.
 pub(super) fn narrow_to_alike(pattern: &mut Pattern, packet: &Pattern, guard: &Guard, given: &Given) {
+    let given = given.sets();
     [pattern.ip_src, pattern.ip_dst] = addresses(packet).map(|address| {
         if given.addresses.contains(&address) || guard.addresses.contains(&address) {
             return Masked::exact(address.to_bits());
         }
-        let own = || guard.addresses.iter();
-        let below = given.addresses.range(..address).next_back();
-        let below = own().filter(|own| **own < address).chain(below).max();
-        let above = given.addresses.range((Excluded(address), Unbounded)).next();
-        let above = own().filter(|own| **own > address).chain(above).min();
+        let own = || guard.addresses.iter().copied();
+        let below = own()
+            .filter(|own| *own < address)
+            .chain(given.addresses.below(address))
+            .max();
+        let above = own()
+            .filter(|own| *own > address)
+            .chain(given.addresses.above(address))
+            .min();
         let gap = Span {
             first: below.map_or(0, |below| below.to_bits().saturating_add(1)),
             last: above.map_or(u32::MAX, |above| above.to_bits().saturating_sub(1)),

@@ -11,7 +11,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use openvswitch_sys::{Masked, PortNo};
-use policy::{Allow, Guard, Peers, merge_ranges};
+use policy::{Allow, Guard, Members, Peers, TrieSet, merge_ranges};
 
 use self::prefixes::{Span, Stride};
 use super::{RuleId, Stage, Version};
@@ -42,7 +42,7 @@ struct Compiled {
     receiver: RuleId,
     services: Vec<(RuleId, Arc<Services>)>,
     peers: BTreeMap<RuleId, Arc<PeerList>>,
-    /// Number of the flows of each stage
+    /// Number of the flows of each stage by service
     sizes: Vec<(usize, Stage)>,
 }
 
@@ -84,8 +84,10 @@ pub(super) enum Allowed {
 #[derive(Debug, Clone)]
 pub(super) struct PeerList {
     key: PeerKey,
-    /// Members of each set of the key
-    members: Vec<Arc<BTreeSet<Ipv4Addr>>>,
+    /// The sets of the key, as the guards have them
+    sets: Vec<Members>,
+    /// The present members of each; only the lists of [`Rules`] have them
+    members: Vec<TrieSet<Ipv4Addr>>,
 }
 
 /// Identity of a list of peers, which stays while the members of its sets change
@@ -108,7 +110,8 @@ impl Rules {
     ) -> Self {
         let mut rules = Self::default();
         let mut fresh: Vec<Arc<Compiled>> = Vec::new();
-        let ports = guards.iter().flat_map(|guards| guards.ports_for(version));
+        let Some(guards) = guards else { return rules };
+        let ports = guards.ports_for(version).iter();
         for (port, guard) in ports.filter(|(_port, guard)| guard.is_isolated()) {
             let mut candidates = before.ports.get(port).into_iter().chain(&fresh);
             let known = candidates.find(|compiled| compiled.has_rules_of(guard)).cloned();
@@ -125,6 +128,13 @@ impl Rules {
                 .peers
                 .extend(peers.map(|(id, list)| (*id, Arc::clone(list))));
             rules.ports.insert(*port, compiled);
+        }
+        for list in rules.peers.values_mut().map(Arc::make_mut) {
+            list.members = list
+                .sets
+                .iter()
+                .map(|set| guards.members_for(version).of(set))
+                .collect();
         }
         rules.within(budget)
     }
@@ -162,6 +172,13 @@ impl Rules {
         self.has(stage) && !self.on_demand.contains(&stage)
     }
 
+    /// Returns true if both have the same stages, and the same of them ahead
+    pub(in crate::switch) fn has_stages_of(&self, other: &Self) -> bool {
+        self.services.keys().eq(other.services.keys())
+            && self.peers.keys().eq(other.peers.keys())
+            && self.on_demand == other.on_demand
+    }
+
     /// Returns the number of flows that all stages need, if that exceeds the budget
     pub(in crate::switch) fn excess(&self) -> Option<usize> {
         (!self.on_demand.is_empty()).then_some(self.flows)
@@ -170,7 +187,11 @@ impl Rules {
     /// Leaves the largest stages to their first packets
     fn within(mut self, budget: usize) -> Self {
         let sizes = self.ports.values().flat_map(|compiled| &compiled.sizes);
-        for (size, stage) in BTreeSet::from_iter(sizes.copied()) {
+        let of_peers = self
+            .peers
+            .iter()
+            .map(|(id, list)| (list.size(), Stage::Peers(*id)));
+        for (size, stage) in BTreeSet::from_iter(sizes.copied().chain(of_peers)) {
             self.flows = self.flows.saturating_add(size);
             if self.flows > budget {
                 self.on_demand.insert(stage);
@@ -265,13 +286,13 @@ impl PeerList {
             );
         }
         // Members are not joined to prefixes, so that a new one changes no other flow.
-        let is_member = |set: &Arc<BTreeSet<Ipv4Addr>>| set.contains(&Ipv4Addr::from_bits(address));
+        let is_member = |set: &TrieSet<Ipv4Addr>| set.contains(&Ipv4Addr::from_bits(address));
         (Masked::exact(address), self.members.iter().any(is_member))
     }
 
     /// Returns an address for each flow
     pub(super) fn samples(&self) -> impl Iterator<Item = u32> {
-        let members = self.members.iter().flat_map(|set| set.iter());
+        let members = self.members.iter().flat_map(TrieSet::keys);
         self.key
             .range_samples()
             .chain(members.map(|member| member.to_bits()))
@@ -280,14 +301,13 @@ impl PeerList {
     /// Returns the addresses that have joined or left since an earlier state of this list
     pub(super) fn changes<'a>(&'a self, before: &'a Self) -> impl Iterator<Item = u32> {
         let sets = self.members.iter().zip(&before.members);
-        let changed = sets.filter(|(now, before)| !Arc::ptr_eq(now, before));
-        let addresses = changed.flat_map(|(now, before)| now.symmetric_difference(before));
+        let addresses = sets.flat_map(|(now, before)| now.differences(before));
         addresses.map(|address| address.to_bits())
     }
 
     /// Returns at least the number of its flows
     fn size(&self) -> usize {
-        let members: usize = self.members.iter().map(|set| set.len()).sum();
+        let members: usize = self.members.iter().map(TrieSet::len).sum();
         members.saturating_add(self.key.range_samples().count())
     }
 }
@@ -326,15 +346,11 @@ impl<'a> Compiler<'a> {
         let receiver = self.services(guard, End::Receiver);
         let of_services = self.services.iter();
         let of_services = of_services.map(|(id, services)| (services.size(), Stage::Rules(*id)));
-        let of_peers = self
-            .peers
-            .iter()
-            .map(|(id, list)| (list.size(), Stage::Peers(*id)));
         Compiled {
             guard: Arc::clone(guard),
             sender,
             receiver,
-            sizes: of_services.chain(of_peers).collect(),
+            sizes: of_services.collect(),
             services: self.services,
             peers: self.peers,
         }
@@ -433,7 +449,7 @@ impl<'a> Compiler<'a> {
             };
             for peers in all_peers {
                 match peers {
-                    Peers::Set(members) => drop(sets.insert(&members.name, &members.addresses)),
+                    Peers::Set(members) => drop(sets.insert(&members.name, members)),
                     Peers::Ranges(more) => ranges.extend(more.iter().map(|(first, last)| {
                         (
                             first.to_bits().into(),
@@ -466,8 +482,15 @@ impl<'a> Compiler<'a> {
                 .filter_map(|lists| lists.get(&id))
                 .any(|other| other.key != key)
         });
-        let members = sets.into_values().cloned().collect();
-        self.peers.insert(id, Arc::new(PeerList { key, members }));
+        let sets = sets.into_values().cloned().collect();
+        self.peers.insert(
+            id,
+            Arc::new(PeerList {
+                key,
+                sets,
+                members: Vec::new(),
+            }),
+        );
         Allowed::Listed(id)
     }
 }

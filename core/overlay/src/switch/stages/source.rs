@@ -11,17 +11,17 @@ use policy::{FrameFault, Guard};
 use super::refusals::{addresses, narrow_to_alike};
 use super::{Finding, Lane, Life, Planned, Stage};
 use crate::DropReason;
-use crate::switch::Place;
 use crate::switch::actions::Copies;
 use crate::switch::decide::State;
 use crate::switch::echo::is_echo;
 use crate::switch::ingress::Ingress;
+use crate::switch::{Guards, Place};
 
 /// Returns the key of all frames with the input, the addresses and the Ethernet type of a packet
 pub(in crate::switch) fn pair_key(packet: &Pattern) -> FlowKey {
     FlowKey {
         in_port: packet.in_port.unwrap_or(PortNo::LOCAL),
-        src: packet.src.unwrap_or(Mac::ZERO),
+        src: Mac::from_bits(packet.sources().value()),
         dst: packet.dst(),
         tunnel: packet.tunnel,
         vlans: packet.vlans,
@@ -107,13 +107,23 @@ impl State {
         planned
     }
 
-    fn remote_flow(&self, pattern: Pattern, from: &Ingress, peer: ShortId) -> Planned {
+    fn remote_flow(&self, mut pattern: Pattern, from: &Ingress, peer: ShortId) -> Planned {
         // Without the sleeve's tag, the later flows serve both paths.
         let actions = match from.way.tunnel {
             Some(_) => vec![Stage::Destination(Lane::Tunnel).step()],
             None => vec![Action::PopVlan, Stage::Destination(Lane::Sleeve(peer)).step()],
         };
-        Planned::new(pattern, actions, self.life_of(from.way, peer))
+        let mut life = self.life_of(from.way, peer);
+        if let Some(block) = pattern.src.and_then(|src| self.block_bits(src)) {
+            if self.enforced().and_then(Guards::checked_senders).is_some() {
+                // The policies tell the stations of a block apart, and no table of stations limits these flows.
+                life = life.max(Life::Lasting);
+            } else {
+                pattern.src = None;
+                pattern.src_bits = block;
+            }
+        }
+        Planned::new(pattern, actions, life)
     }
 
     /// The host's own tables judge its packets, unless they have failed

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  port, tunnel ─► SOURCE ─► DESTINATION ─┬─► a port or a tunnel
-//!                                 ▲       ├─► flood: PORTS, TREE
+//!                                 ▲       ├─► flood: PORTS, TREE; for a request first TARGET
 //!                                 │       ├─ ct ─────────────────────────────┬─► FINISH ─► a port, the host,
 //!                                 │       ├─ ct ─► RULES ─► PEERS (receiver) ┘             or DESTINATION again
 //!                                 │       └─ ct ─► SENDER ─► [OPENING] ─► RULES ─► PEERS (sender) ┐
@@ -51,6 +51,21 @@ pub enum Stage {
     Pairs,
     /// By protocol, before these rules of a sender: refuses a new connection that does not begin with its first segment
     Opening(RuleId),
+    /// By the address that an ARP request or a neighbor solicitation asks for
+    Target(RequestSide),
+    /// One flow on the way to [`Stage::Flood`], after which the kernel counts its nested lookups anew
+    Detour,
+    /// By input port, for a request whose target is unknown
+    Flood,
+}
+
+/// Origin of a request
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum RequestSide {
+    /// A port of this host
+    Own,
+    /// Another host
+    Arrived,
 }
 
 /// Kind of a frame, as the stage by source has found it
@@ -135,6 +150,10 @@ impl Stage {
             22 => Self::Finish(Exit::Any),
             23 => Self::Finish(Exit::Judged),
             24 => Self::Opening(RuleId(detail)),
+            25 => Self::Target(RequestSide::Own),
+            26 => Self::Target(RequestSide::Arrived),
+            27 => Self::Detour,
+            28 => Self::Flood,
             _ => return None,
         };
         (stage.id() == id).then_some(stage)
@@ -172,6 +191,10 @@ impl Stage {
             Self::Demand(peer) => (16, peer.value().into()),
             Self::Pairs => (17, 0),
             Self::Opening(RuleId(id)) => (24, id),
+            Self::Target(RequestSide::Own) => (25, 0),
+            Self::Target(RequestSide::Arrived) => (26, 0),
+            Self::Detour => (27, 0),
+            Self::Flood => (28, 0),
         };
         kind << KIND_SHIFT | detail & DETAIL
     }
@@ -199,7 +222,10 @@ impl Stage {
             Self::Refused => 6,
             Self::Finish(_) => 7,
             Self::Destination(Lane::Cleared) => 8,
-            Self::Deliver(_) | Self::Ports(..) | Self::Tree | Self::Demand(_) | Self::Pairs => 9,
+            Self::Target(_) => 9,
+            Self::Detour => 10,
+            Self::Flood => 11,
+            Self::Deliver(_) | Self::Ports(..) | Self::Tree | Self::Demand(_) | Self::Pairs => 12,
         }
     }
 
@@ -255,6 +281,10 @@ impl fmt::Display for Stage {
             Self::Ports(Audience::Unisolated, group) => write!(f, "ports:unisolated-{group}"),
             Self::Ports(Audience::Unguarded, group) => write!(f, "ports:unguarded-{group}"),
             Self::Tree => f.write_str("tree"),
+            Self::Target(RequestSide::Own) => f.write_str("target"),
+            Self::Target(RequestSide::Arrived) => f.write_str("target:from-peer"),
+            Self::Detour => f.write_str("detour"),
+            Self::Flood => f.write_str("flood"),
             Self::Demand(peer) => write!(f, "demand:{peer}"),
             Self::Pairs => f.write_str(api::StagedFlow::PAIRS),
         }

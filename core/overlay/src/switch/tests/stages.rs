@@ -108,6 +108,7 @@ fn guards() -> impl Strategy<Value = Guards> {
             audits,
             closes_host,
             given: Arc::new(given),
+            members: policy::MemberSets::default(),
             passes_multicast,
             ipv6: None,
         }
@@ -274,7 +275,16 @@ impl Bench {
                     let allows = guard.ingress.iter_mut().chain(&mut guard.egress).flatten();
                     let peers = allows.flat_map(|allow| allow.peers.iter_mut().flatten());
                     for set in peers.filter(|peers| matches!(peers, Peers::Set(_))) {
-                        *set = set_of(members.clone());
+                        *set = set_of(BTreeSet::new());
+                    }
+                }
+                // From the second such step on, the guards stay, as when a container starts on another host.
+                if let Some(guards) = &mut guards {
+                    guards
+                        .members
+                        .insert("changing".to_owned(), policy::TrieSet::default().with(&members));
+                    if let Some(ipv6) = &mut guards.ipv6 {
+                        ipv6.members = guards.members.clone();
                     }
                 }
                 switch.set_guards(guards, now);

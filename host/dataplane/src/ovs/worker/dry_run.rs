@@ -29,11 +29,13 @@ impl<D: Dpif + FlowTable, U: Upcalls> Worker<D, U> {
         let (_datapath, mut dump) = self.empty_dump();
         dump.flows = flows;
         let name = |port: &PortNo| dump.ports.get(port).cloned();
+        let seen = run.station.map(|(_place, seen)| seen);
         Ok(SwitchDecision {
             in_port: name(&run.key.in_port),
-            station: run
-                .station
-                .map(|(place, seen)| (StationTable::Datapath, location(frame.dst, place, seen, now))),
+            station: self
+                .switch
+                .place_of(frame.dst)
+                .map(|place| (StationTable::Datapath, location(frame.dst, place, seen, now))),
             is_flooded: run.is_flooded,
             port: run.ports.first().and_then(name),
             tunnels: run.tunnels,

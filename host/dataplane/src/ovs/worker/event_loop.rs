@@ -51,6 +51,7 @@ impl<D: Dpif + FlowTable, U: Upcalls> Worker<D, U> {
         }
         // Nobody would end it, or answer its misses.
         self.switch.count_pairs(None, now);
+        self.switch.flood_all_groups(now);
         self.flush(now);
         if let Err(error) = self.dpif.disable_upcalls(&self.datapath) {
             log::warn!(

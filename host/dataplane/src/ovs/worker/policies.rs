@@ -36,6 +36,7 @@ impl<D: Dpif + FlowTable, U: Upcalls> Worker<D, U> {
                 audits: plan.audits,
                 closes_host: enforcement.closes_host,
                 given: Arc::clone(&rulebook.given),
+                members: rulebook.members.clone(),
                 passes_multicast: rulebook.passes_multicast,
                 ..Guards::default()
             };
@@ -76,6 +77,8 @@ impl<D: Dpif + FlowTable, U: Upcalls> Worker<D, U> {
             twins: Arc::clone(&rules.twins),
             ports,
             checked_senders: rules.checked_senders.clone(),
+            more_senders: rules.more_senders.clone(),
+            members: rules.members.clone(),
         }
     }
 

@@ -40,6 +40,19 @@ impl<D: Dpif + FlowTable, U: Upcalls> Worker<D, U> {
         ports.find_map(|(port, (name, _role))| (name == device.as_str()).then_some(*port))
     }
 
+    /// Gives the switch the addresses and groups of the present ports
+    pub(super) fn update_port_directory(&mut self, now: Instant) {
+        let numbers = BTreeMap::from_iter(
+            self.ports
+                .iter()
+                .map(|(port, (name, _role))| (name.as_str(), *port)),
+        );
+        let ports = self
+            .port_directory
+            .renamed(|device| numbers.get(device.as_str()).copied());
+        self.switch.set_port_directory(ports, now);
+    }
+
     /// Creates the datapath again if it was deleted; returns whether it was
     ///
     /// Also creates its VXLAN ports again. The caller has to add the other ports.
@@ -101,6 +114,7 @@ impl<D: Dpif + FlowTable, U: Upcalls> Worker<D, U> {
         self.ports.insert(port, (name, role));
         self.update_guards(now);
         self.switch.port_added(port, role, now);
+        self.update_port_directory(now);
         self.switch.set_listening_port(self.tunnels.listening_port(), now);
     }
 

@@ -150,7 +150,7 @@ impl Links {
     }
 
     /// Creates and activates a bridge with this MTU, without spanning tree and multicast snooping, because
-    /// the overlay has no loops and floods multicast
+    /// the overlay has no loops, and weaved follows the groups itself
     ///
     /// The bridge gets the MAC address `mac`; `None` keeps the current one. It has to be set explicitly,
     /// otherwise the kernel changes it when ports are added or removed.
@@ -215,6 +215,12 @@ impl Links {
     pub async fn ensure_up(&self, name: &IfName) -> Result<(), NetlinkError> {
         let index = self.existing(name).await?;
         self.set(LinkUnspec::new_with_index(index).up().build()).await
+    }
+
+    /// Deactivates a device
+    pub async fn ensure_down(&self, name: &IfName) -> Result<(), NetlinkError> {
+        let index = self.existing(name).await?;
+        self.set(LinkUnspec::new_with_index(index).down().build()).await
     }
 
     /// Renames a device, which may deactivate it for a moment
@@ -341,6 +347,12 @@ impl Links {
         opened.map_err(OpenError::Socket)
     }
 
+    /// Like [`Self::watch_others`], for the settings by which an interface asks for all multicast
+    pub async fn watch_multicast_of_others(&self) -> Result<NamespacesWatch, OpenError> {
+        let opened = self.netns.run(NamespacesWatch::open_for_multicast).await?;
+        opened.map_err(OpenError::Socket)
+    }
+
     pub(crate) async fn create(&self, message: LinkMessage) -> Result<(), NetlinkError> {
         let flags = NLM_F_CREATE | NLM_F_EXCL;
         self.rtnl
@@ -460,14 +472,18 @@ impl Links {
     }
 
     pub(crate) async fn link_attributes(&self, index: u32) -> Result<Vec<LinkAttribute>, NetlinkError> {
+        Ok(self.link_at(index).await?.attributes)
+    }
+
+    pub(crate) async fn link_at(&self, index: u32) -> Result<LinkMessage, NetlinkError> {
         let mut request = LinkMessage::default();
         request.header.index = index;
         let RouteNetlinkMessage::NewLink(link) =
             self.rtnl.fetch(RouteNetlinkMessage::GetLink(request)).await?
         else {
-            return Ok(Vec::new());
+            return Ok(LinkMessage::default());
         };
-        Ok(link.attributes)
+        Ok(link)
     }
 
     async fn cache(&self) -> Result<&Arc<Cache>, OpenError> {
@@ -492,7 +508,7 @@ impl Links {
     }
 }
 
-fn address_message(index: u32, address: IpNetwork) -> AddressMessage {
+pub(crate) fn address_message(index: u32, address: IpNetwork) -> AddressMessage {
     match address {
         IpNetwork::V4(v4) => AddressMessageBuilder::<std::net::Ipv4Addr>::new()
             .index(index)

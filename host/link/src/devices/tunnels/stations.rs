@@ -1,7 +1,7 @@
 //! Entries in the forwarding database of a bridge.
 
 use model::Mac;
-use rtnetlink::packet_core::NLM_F_REPLACE;
+use rtnetlink::packet_core::{NLM_F_CREATE, NLM_F_REPLACE};
 use rtnetlink::packet_route::neighbour::{
     NeighbourAttribute, NeighbourFlags, NeighbourMessage, NeighbourState,
 };
@@ -58,6 +58,38 @@ impl Links {
             .rtnl
             .change(RouteNetlinkMessage::NewNeighbour(entry), NLM_F_REPLACE);
         moved.await.unless_absent().map(drop)
+    }
+
+    /// Adds an entry that neither ages nor needs room among the learned ones; it still follows its station's frames
+    pub async fn keep_station(&self, mac: Mac, port: u32) -> Result<(), NetlinkError> {
+        self.put_station(
+            key(port, mac),
+            NeighbourState::Reachable,
+            NeighbourFlags::ExtLearned,
+        )
+        .await
+    }
+
+    /// Adds or moves an entry that no frame changes
+    pub async fn pin_station(&self, mac: Mac, port: u32) -> Result<(), NetlinkError> {
+        self.put_station(key(port, mac), NeighbourState::Noarp, NeighbourFlags::Sticky)
+            .await
+    }
+
+    async fn put_station(
+        &self,
+        mut entry: NeighbourMessage,
+        state: NeighbourState,
+        flags: NeighbourFlags,
+    ) -> Result<(), NetlinkError> {
+        entry.header.state = state;
+        entry.header.flags |= flags;
+        self.rtnl
+            .change(
+                RouteNetlinkMessage::NewNeighbour(entry),
+                NLM_F_CREATE | NLM_F_REPLACE,
+            )
+            .await
     }
 
     /// Removes the entry of a station if it is on this port

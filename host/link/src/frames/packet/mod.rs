@@ -98,7 +98,7 @@ impl Drop for Descriptor {
     }
 }
 
-/// `AF_PACKET` socket that receives the frames of one Ethernet type from one device
+/// `AF_PACKET` socket that receives one kind of frames from one device
 ///
 /// It also receives frames that the device's bridge drops, such as those without a source address.
 #[derive(Debug)]
@@ -109,11 +109,25 @@ impl FrameReader {
     ///
     /// Must be called in the context of a Tokio runtime.
     pub fn open(index: u32, ethertype: u16) -> io::Result<Self> {
+        Self::filtered(index, &of_type(ethertype), false)
+    }
+
+    /// Opens a socket for the IGMP, MLD and PIM that a device receives, or for those that it sends
+    pub fn for_multicast_reports(index: u32, are_sent: bool) -> io::Result<Self> {
+        Self::filtered(index, &multicast_reports(are_sent), are_sent)
+    }
+
+    fn filtered(index: u32, filter: &[libc::sock_filter], reads_sent: bool) -> io::Result<Self> {
         let fd = socket(libc::SOCK_NONBLOCK)?;
         // Before it receives anything
-        attach_filter(&fd, &of_type(ethertype))?;
+        attach_filter(&fd, filter)?;
         // Otherwise the kernel copies each frame that the device sends; older kernels than 4.20 do.
-        let _optional = set_option(&fd, libc::SOL_PACKET, PACKET_IGNORE_OUTGOING, &1_i32);
+        let _optional = set_option(
+            &fd,
+            libc::SOL_PACKET,
+            PACKET_IGNORE_OUTGOING,
+            &i32::from(!reads_sent),
+        );
         bind(&fd, index, libc::ETH_P_ALL as u16)?;
         // SAFETY: the descriptor stays open until it is dropped with the `AsyncFd`.
         let fd = unsafe { AsyncFd::register_with_interest(Descriptor::from(fd), Interest::READABLE) }?;
@@ -271,6 +285,30 @@ const fn of_type(ethertype: u16) -> [libc::sock_filter; 4] {
     ]
 }
 
+/// Returns a filter program that accepts IGMP, PIM, and the IPv6 with hop-by-hop options that carries MLD
+const fn multicast_reports(are_sent: bool) -> [libc::sock_filter; 13] {
+    let direction = if are_sent {
+        libc::PACKET_OUTGOING
+    } else {
+        libc::PACKET_MULTICAST
+    };
+    [
+        step(LOAD_WORD, 0, 0, PACKET_TYPE),
+        step(IF_EQUAL, 0, 10, direction as u32),
+        step(LOAD_HALF, 0, 0, ETHERTYPE_OFFSET),
+        step(IF_EQUAL, 0, 3, libc::ETH_P_IP as u32),
+        step(LOAD_BYTE, 0, 0, PROTOCOL_OFFSET_V4),
+        step(IF_EQUAL, 5, 0, libc::IPPROTO_IGMP as u32),
+        step(IF_EQUAL, 4, 5, libc::IPPROTO_PIM as u32),
+        step(IF_EQUAL, 0, 4, libc::ETH_P_IPV6 as u32),
+        step(LOAD_BYTE, 0, 0, PROTOCOL_OFFSET_V6),
+        step(IF_EQUAL, 1, 0, libc::IPPROTO_HOPOPTS as u32),
+        step(IF_EQUAL, 0, 1, libc::IPPROTO_PIM as u32),
+        step(RETURN, 0, 0, ACCEPT),
+        step(RETURN, 0, 0, DROP),
+    ]
+}
+
 /// Returns a filter program that accepts outgoing packets above the path MTU that the kernel can neither answer nor
 /// fragment
 ///
@@ -359,6 +397,8 @@ const ETHERNET: u32 = 14;
 const ETHERTYPE_OFFSET: u32 = 12;
 /// Offsets of fields of IPv4 and IPv6 in a frame
 const FRAGMENT_OFFSET: u32 = 20;
+const PROTOCOL_OFFSET_V4: u32 = 23;
+const PROTOCOL_OFFSET_V6: u32 = 20;
 const DESTINATION_OFFSET_V4: u32 = 30;
 const DESTINATION_OFFSET_V6: u32 = 38;
 const DONT_FRAGMENT: u32 = 0x4000;

@@ -117,9 +117,15 @@ impl ForeignRules {
     /// Runs until it is dropped; `addresses` returns those of this host's containers
     pub async fn run(mut self, addresses: impl Fn() -> Vec<IpNetwork>) {
         let own = Purpose::Filter.table(self.host.tables.device());
-        let changing =
-            [Purpose::Policy, Purpose::Ports, Purpose::NoTrack].map(|it| it.table(self.host.tables.device()));
-        // A change of a neighbor, or of a container under policies, is no reason for a survey.
+        let changing = [
+            Purpose::Policy,
+            Purpose::Ports,
+            Purpose::NoTrack,
+            Purpose::Requests,
+            Purpose::Groups,
+        ]
+        .map(|it| it.table(self.host.tables.device()));
+        // A change of a neighbor or of a container is no reason for a survey.
         let watch = || Ok(RulesetWatch::of_all_except(&own, SOURCE_CHAIN)?.without_contents_of(&changing));
         let mut changes = RuleChanges::new(watch);
         loop {

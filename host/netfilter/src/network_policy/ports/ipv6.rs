@@ -10,7 +10,8 @@ use model::{Ipv6Prefix, SLEEVE_DEVICE, TUNNEL_PREFIX};
 use policy::discovery::{HARMLESS, NEIGHBOR_ADVERTISEMENT, NEIGHBOR_SOLICITATION, OF_ROUTERS};
 use policy::{ICMPV6, Ipv6Rules, Rulebook};
 
-use super::{FLOODED, GROUP_BIT, IPV6, Port, Refusal, Version, add_given, refuse};
+use super::{FLOODED, GROUP_BIT, IPV6, Port, Refusal, Version, add_given, refuse, rules_for_groups};
+use crate::network_policy::allowing::add_members;
 use crate::tables::rule::{
     ACCEPT, DESTINATION_MAC, ETHER_TYPE, ICMPV6_TYPE, INPUT_DEVICE, Ip, LINK_LOCAL, PROTOCOL, RETURN, Rule,
     SOURCE_MAC, Statement, TARGET, TARGET_SUFFIX, goto, jump,
@@ -36,7 +37,10 @@ pub(super) struct Ipv6Port {
 
 /// Adds what all ports share; returns the rules for arriving frames, if some host does not check its containers
 pub(super) fn add_shared(table: &mut Table, rules: &Ipv6Rules, rulebook: &Rulebook) -> Option<Vec<Rule>> {
-    add_given(table, &Version::Ipv6(Arc::clone(&rules.twins)), &rulebook.given);
+    let version = Version::Ipv6(Arc::clone(&rules.twins));
+    let given = rulebook.given.sets();
+    add_given(table, &version, &given);
+    add_members(table, &version, &rules.members, rules_for_groups(&rules.plan));
     let source = Ip::V6.source();
     let harmless = HARMLESS.map(|kind| vec![ICMPV6_TYPE.is(&kind), ACCEPT]);
 
@@ -71,15 +75,15 @@ pub(super) fn add_shared(table: &mut Table, rules: &Ipv6Rules, rulebook: &Rulebo
         table
             .chains
             .insert(FOREIGN_CLAIMS.to_owned(), Chain::regular(claims));
-        table.sets.insert(
-            "given-targets".to_owned(),
-            Set::target_suffixes(&rulebook.given.addresses),
-        );
+        table
+            .sets
+            .insert("given-targets".to_owned(), Set::target_suffixes(&given.addresses));
     }
 
-    table
-        .sets
-        .insert("checked6".to_owned(), Set::macs(rules.checked_senders.as_ref()?));
+    table.sets.insert(
+        "checked6".to_owned(),
+        Set::shared_macs(rules.more_senders.with(rules.checked_senders.as_ref()?)),
+    );
     let from_peers = [TUNNEL_PREFIX, SLEEVE_DEVICE].map(|name| {
         vec![
             is_ipv6(),

@@ -26,6 +26,9 @@ use super::rule::{Ip, Verdict};
 /// Number of elements of a set in one request; they must fit into 64 KiB
 const ELEMENTS: usize = 128;
 
+/// include/datatype.h of nftables
+const TYPE_ETHERADDR: u32 = 9;
+
 /// Adds the requests about one table to a batch
 #[derive(Debug)]
 pub(super) struct Encoder<'a> {
@@ -113,6 +116,13 @@ impl Encoder<'_> {
         message.attributes.extend(describe_key(set.key, set.has_pairs));
         // The kernel demands a number, by which requests of the same batch could refer to the set.
         message.attributes.push(SetAttribute::Id(0));
+        let to_macs = |flags| {
+            vec![
+                SetAttribute::Flags(flags),
+                SetAttribute::DataType(TYPE_ETHERADDR),
+                SetAttribute::DataLen(6),
+            ]
+        };
         message.attributes.extend(match set.kind {
             SetKind::Values => Vec::new(),
             SetKind::Intervals => vec![SetAttribute::Flags(SetFlags::Interval)],
@@ -120,9 +130,11 @@ impl Encoder<'_> {
                 SetAttribute::Flags(SetFlags::Map),
                 SetAttribute::DataType(libc::NFT_DATA_VERDICT),
             ],
-            SetKind::Recent { size, seconds } => vec![
+            SetKind::Macs => to_macs(SetFlags::Map),
+            SetKind::IntervalMacs => to_macs(SetFlags::Map | SetFlags::Interval),
+            SetKind::Recent { size, timeout } => vec![
                 SetAttribute::Flags(SetFlags::Timeout | SetFlags::Eval),
-                SetAttribute::Timeout(1000 * u64::from(seconds)),
+                SetAttribute::Timeout(timeout.as_millis() as u64),
                 SetAttribute::Description(vec![SetDescription::Size(size)]),
             ],
         });
@@ -215,6 +227,15 @@ fn entries_of(element: Element) -> Vec<ListAttribute<SetElementAttribute>> {
             let jump = rule::verdict(&Verdict::Jump(chain));
             vec![entry(key, Some(SetElementAttribute::Data(jump)))]
         }
+        Element::ToMac(element, mac) => {
+            let mut entries = entries_of(*element);
+            if let Some(ListAttribute::Element(first)) = entries.first_mut() {
+                first.push(SetElementAttribute::Data(DataAttribute::Value(
+                    mac.octets().into(),
+                )));
+            }
+            entries
+        }
         Element::Range(first, last) => {
             // A range ends before the next entry, or with the highest key.
             let is_end = SetElementAttribute::Flags(SetElementFlags::IntervalEnd);
@@ -237,7 +258,7 @@ fn describe_key(key: Key, has_pairs: bool) -> [SetAttribute; 3] {
     const TYPE_INTEGER: u32 = 4;
     const TYPE_IPADDR: u32 = 7;
     const TYPE_IP6ADDR: u32 = 8;
-    const TYPE_ETHERADDR: u32 = 9;
+    const TYPE_ETHERTYPE: u32 = 10;
     const TYPE_INET_PROTOCOL: u32 = 12;
     const TYPE_INET_SERVICE: u32 = 13;
     const TYPE_IFNAME: u32 = 41;
@@ -251,6 +272,12 @@ fn describe_key(key: Key, has_pairs: bool) -> [SetAttribute; 3] {
         Key::Address(Ip::V4) => (TYPE_IPADDR, 4, BYTEORDER_BIG_ENDIAN),
         Key::Address(Ip::V6) => (TYPE_IP6ADDR, 16, BYTEORDER_BIG_ENDIAN),
         Key::Mac => (TYPE_ETHERADDR, 6, BYTEORDER_BIG_ENDIAN),
+        Key::EtherType => (TYPE_ETHERTYPE, 2, BYTEORDER_BIG_ENDIAN),
+        Key::DeviceAndMac => (
+            TYPE_IFNAME << TYPE_BITS | TYPE_ETHERADDR,
+            libc::IFNAMSIZ as u32 + 8,
+            BYTEORDER_INVALID,
+        ),
         Key::TargetSuffix => (TYPE_INTEGER, 4, BYTEORDER_BIG_ENDIAN),
         Key::Attempt(ip) => {
             let address = ip.either(TYPE_IPADDR, TYPE_IP6ADDR);

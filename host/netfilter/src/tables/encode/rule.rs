@@ -88,6 +88,21 @@ impl Program {
                 self.other("log", [group].into_iter().chain(prefix));
             }
             Statement::Record(source, set) => self.record(&[*source], set)?,
+            Statement::RecordPair(sources, set) => self.record(sources, set)?,
+            Statement::ForgetPair(sources, set) => self.change_set(sources, set, NFT_DYNSET_OP_DELETE)?,
+            Statement::SetDestination(mac) => {
+                self.set_register(Register::Reg1, DataAttribute::Value(mac.bytes()));
+                self.store_destination();
+            }
+            Statement::MapDestination(source, map) => {
+                self.load(&[*source])?;
+                self.look_up(map, Lookup::DestinationRegister(Register::Reg1));
+                self.store_destination();
+            }
+            Statement::TreatAsBroadcast => self.set_meta(
+                MetaKey::from(libc::NFT_META_PKTTYPE as u32),
+                vec![libc::PACKET_BROADCAST],
+            ),
             Statement::RecordAttempt(ip, set) => {
                 let [client, server] = [Tuple::Original, Tuple::Reply]
                     .map(|tuple| Source::ConnectionAddress(tuple, End::Source, *ip));
@@ -104,6 +119,10 @@ impl Program {
                 self.load(&[Source::Address(*end, *ip)])?;
                 self.translate(*end, *ip, None);
             }
+            Statement::SetSource(source) => {
+                self.set_register(Register::Reg1, DataAttribute::Value(source.bytes()));
+                self.translate(End::Source, Ip::of(*source), None);
+            }
             Statement::Redirect(to) => self.redirect(*to),
             Statement::Notrack => self.other("notrack", []),
             Statement::Trace => self.set_meta(MetaKey::NftraceBit, vec![1]),
@@ -113,8 +132,22 @@ impl Program {
     }
 
     fn record(&mut self, sources: &[Source], set: &str) -> Result<(), TableError> {
+        self.change_set(sources, set, libc::NFT_DYNSET_OP_UPDATE as u32)
+    }
+
+    /// Writes the first register to the start of the Ethernet header
+    fn store_destination(&mut self) {
+        self.expressions.push(Expressions::Payload(vec![
+            Payload::SourceRegister(Register::Reg1),
+            Payload::Base(libc::NFT_PAYLOAD_LL_HEADER as u32),
+            Payload::Offset(0),
+            Payload::Len(length_of(Source::Mac(End::Destination)) as u32),
+        ]));
+    }
+
+    fn change_set(&mut self, sources: &[Source], set: &str, operation: u32) -> Result<(), TableError> {
         self.load(sources)?;
-        let operation = number(NFTA_DYNSET_OP, libc::NFT_DYNSET_OP_UPDATE as u32);
+        let operation = number(NFTA_DYNSET_OP, operation);
         let key = number(NFTA_DYNSET_SREG_KEY, Register::Reg1);
         self.other("dynset", [text(NFTA_DYNSET_SET_NAME, set), operation, key]);
         Ok(())
@@ -285,7 +318,9 @@ fn header_of(source: Source, family: Family) -> Option<(Source, Vec<u8>)> {
         Source::Address(_, ip) if family != Family::of(ip) => {
             Some((Source::IpVersion, vec![Family::of(ip) as u8]))
         }
-        Source::ArpSenderMac | Source::ArpSenderAddress => Some(ether_type(libc::ETH_P_ARP)),
+        Source::ArpSenderMac | Source::ArpSenderAddress | Source::ArpTargetAddress | Source::ArpOperation => {
+            Some(ether_type(libc::ETH_P_ARP))
+        }
         Source::Port(_, number) => Some(protocol(number.into())),
         Source::TcpFlags => Some(protocol(libc::IPPROTO_TCP)),
         Source::IcmpType => Some(protocol(libc::IPPROTO_ICMP)),
@@ -334,6 +369,8 @@ fn load_of(source: Source, family: Family) -> Load {
         Source::EtherType => link(12),
         Source::ArpSenderMac => network(8),
         Source::ArpSenderAddress => network(14),
+        Source::ArpTargetAddress => network(24),
+        Source::ArpOperation => network(6),
         Source::Address(end, Ip::V4) => network(either(end, 12, 16)),
         Source::Address(end, Ip::V6) => network(either(end, 8, 24)),
         Source::Port(end, _) => transport(either(end, 0, 2)),
@@ -380,6 +417,7 @@ fn length_of(source: Source) -> usize {
         | Source::EtherType
         | Source::Port(..)
         | Source::QuotedPort(_)
+        | Source::ArpOperation
         | Source::ServerPort => 2,
         Source::Vni => 3,
         Source::Mark
@@ -389,6 +427,7 @@ fn length_of(source: Source) -> usize {
         | Source::ConnectionState
         | Source::TargetSuffix
         | Source::VxlanFlags
+        | Source::ArpTargetAddress
         | Source::ConnectionStatus => 4,
         Source::Target => 16,
         Source::Mac(_) | Source::ArpSenderMac => 6,

@@ -9,6 +9,7 @@ pub(super) const NFTA_CT_DIRECTION: u16 = 3;
 pub(super) const NFTA_DYNSET_SET_NAME: u16 = 1;
 pub(super) const NFTA_DYNSET_OP: u16 = 3;
 pub(super) const NFTA_DYNSET_SREG_KEY: u16 = 4;
+pub(super) const NFT_DYNSET_OP_DELETE: u32 = 2;
 
 pub(super) const NFTA_FIB_DREG: u16 = 1;
 pub(super) const NFTA_FIB_RESULT: u16 = 2;

@@ -30,7 +30,7 @@ impl Stride {
     }
 
     /// Returns the first number of each prefix of a span
-    pub(super) fn prefixes(self, span: Span) -> impl Iterator<Item = u32> {
+    pub(in crate::switch::stages) fn prefixes(self, span: Span) -> impl Iterator<Item = u32> {
         std::iter::successors(Some(span.first), move |first| {
             let last = first | !self.prefix_around(*first, span);
             last.checked_add(1).filter(|next| *next <= span.last)

@@ -27,6 +27,8 @@ fn with_ipv6(mut guards: Guards) -> Guards {
         twins: Arc::new(Twins::new(prefix(), [])),
         ports: guards.ports.clone(),
         checked_senders: None,
+        more_senders: policy::TrieSet::default(),
+        members: guards.members.clone(),
     });
     guards
 }
