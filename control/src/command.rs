@@ -72,6 +72,8 @@ pub enum Command {
     SetPath(PeerName, Option<Path>),
     /// Switch: replace the routes
     SetRoutes(TopologyRoutes),
+    /// Switch: replace the addresses and multicast groups of the other hosts
+    Steer(Arc<overlay::steering::HostDirectory>),
     /// Sleeve: replace the forwarding table
     Forward(Forwarding<Arc<Session>>),
     /// Sleeve: start to read frames of containers; until then they wait in the TAP, because neighbors of the previous
@@ -97,10 +99,14 @@ pub enum Command {
     PublishZone(Zone),
     /// Store the replicated policies, and put them into force
     PublishPolicies(policy::Snapshot),
+    /// Passes the reports of all hosts to the enforcer of policies
+    PublishLabels(crate::PublishedLabels),
     /// Containers: replace the subnets of the networks that keep to themselves
     PublishClosedSubnets(BTreeSet<Ipv4Network>),
     /// Publishes the exposed addresses of this host that another host owns and uses
     PublishLostAddresses(BTreeSet<Ipv4Addr>),
+    /// Publishes the reservations and the advertised routes
+    PublishFloating(Arc<endpoints::floating::Floating>),
 }
 
 /// A heartbeat to send through the kernel's datapath

@@ -76,6 +76,7 @@ impl ControlPlane {
         held: &[ContainerId],
         now: Instant,
     ) {
+        self.retain_claimants(|claimant| containers.iter().any(|container| container.id == *claimant));
         if let Some(ipam) = &mut self.ipam {
             let ipam = &mut ipam.state;
             let mut ended = std::mem::take(&mut self.unconfirmed);

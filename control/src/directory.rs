@@ -89,6 +89,15 @@ impl Directory {
         self.topology.by_short_id(id).map(|name| self.peer(name))
     }
 
+    /// Returns the reachable peer that has signed a record about policies
+    pub fn author_of(&self, record: &policy::Record) -> Option<PeerName> {
+        self.topology
+            .peers
+            .values()
+            .find(|peer| record.is_signed_by(&peer.key))
+            .map(|peer| peer.name)
+    }
+
     /// Returns the neighbor to which frames for a peer go; none without a route
     pub fn next_hop(&self, peer: PeerName) -> Option<PeerRef> {
         self.hops.next(&self.topology, peer).map(|next| self.peer(next))

@@ -41,6 +41,8 @@ pub enum KeepReason {
 impl ControlPlane {
     /// Keeps an address; for those of the previous run, this precedes [`Self::restore_containers`]
     pub fn keep_address(&mut self, kept: &KeptAddress, now: Instant) {
+        // A reserved address waits for its workload on any host.
+        self.vacate_reserved(&kept.container, Some(kept.address));
         let Some(ipam) = &mut self.ipam else { return };
         let until = match kept.reason {
             KeepReason::Ended(time) => now + time,

@@ -25,9 +25,11 @@ mod diagnosis;
 mod direct;
 mod directory;
 mod durability;
+mod floating;
 mod hops;
 mod ipv6;
 mod kept;
+mod labels;
 mod mesh_events;
 mod neighbors;
 mod networks;
@@ -49,6 +51,7 @@ mod session;
 #[cfg(test)]
 mod sim;
 mod status;
+mod steering;
 mod target_wait;
 #[cfg(test)]
 mod tests;
@@ -60,8 +63,10 @@ pub use config::{ControlConfig, IpamConfig};
 pub use containers::{AwaitedAddress, OUTSIDE, RestoredContainer};
 pub use diagnosis::{is_delivered, trace_causes};
 pub use directory::Directory;
+pub use floating::{RouterReport, Uplink};
 pub use ipv6::Ipv6Survey;
 pub use kept::{KeepReason, KeptAddress};
+pub use labels::PublishedLabels;
 pub use neighbors::KernelFrames;
 pub use neighbors::{Fastdp, HEARTBEAT_ETHERTYPE, Path};
 pub use neighbors::{HeartbeatDrop, HeartbeatDrops, HeartbeatFilter};
@@ -79,4 +84,5 @@ pub use status::{
     AcceleratedFlow, Card, CounterSample, FlowDump, KernelShare, MacLocation, PathAudit, SpeedFacts,
     TrafficMeter, TunnelCounters, flow_entries, mac_entries, staged_flow_entries,
 };
+pub use steering::SteeringOffer;
 pub use tunnels::{StoredTunnel, StoredTunnels};

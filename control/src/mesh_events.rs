@@ -16,7 +16,7 @@ use crate::outputs::SLEEVE_KEYS;
 use crate::persisted::Persist;
 use crate::plane::ControlPlane;
 use crate::queries::QUERIES;
-use crate::replicated::ADDRESSES;
+use crate::replicated::{ADDRESSES, HOLDERS};
 
 impl ControlPlane {
     pub(crate) fn handle_mesh_event(&mut self, event: Event, now: Instant) {
@@ -114,12 +114,21 @@ impl ControlPlane {
         if is_on_demand {
             return;
         }
+        let follows_trees = self.mesh.follows_trees(peer);
         if let Some(ipam) = &mut self.ipam {
-            ipam.up(peer, now);
+            ipam.up(peer, follows_trees, now);
         }
-        self.names.up(peer, now);
-        self.auxiliary.handle(Input::Up(peer), now);
+        self.names.up(peer, follows_trees, now);
+        self.auxiliary.handle(
+            Input::Up {
+                neighbor: peer,
+                follows_trees,
+            },
+            now,
+        );
+        self.labels.doubt();
         self.reconnects.connected(peer, now);
+        self.floating.is_outdated = true;
         self.persist_neighbors();
     }
 
@@ -128,7 +137,9 @@ impl ControlPlane {
             ipam.down(peer);
         }
         self.names.down(peer);
+        self.floating.is_outdated = true;
         self.auxiliary.handle(Input::Down(peer), now);
+        self.labels.doubt();
     }
 
     fn handle_message(&mut self, peer: PeerName, channel: Channel, bytes: &[u8], now: Instant) {
@@ -148,6 +159,7 @@ impl ControlPlane {
         } else if let Some(state) = self.auxiliary.on(channel) {
             let result = state.receive(peer, bytes, &self.mesh.keys(), &self.topology, now);
             let subject = state.subject();
+            self.steering.is_outdated |= channel == HOLDERS;
             self.close_if_malformed(peer, subject, result, now);
         } else if channel == QUERIES {
             let result = self.handle_query_message(bytes, now);
@@ -188,12 +200,18 @@ impl ControlPlane {
             self.names.doubt(neighbor, now);
             self.auxiliary.handle(Input::Doubt(neighbor), now);
         }
+        if let Some(ipam) = &mut self.ipam {
+            ipam.topology_changed(now);
+        }
+        self.names.topology_changed(now);
+        self.auxiliary.handle(Input::TopologyChanged, now);
         self.topology = topology;
         self.neighbors.set_detours(&self.topology.relayable());
         self.tunnels.changed(now);
         self.direct_peers.topology_changed(&self.topology, now);
         self.update_hops(now);
         self.publish();
+        self.restart_timers.routes_changed(&self.topology, now);
         self.send_key_messages(now);
         self.update_reachability(now);
     }

@@ -66,7 +66,7 @@ impl ControlPlane {
     /// One step at a time: replies and messages that depend on a change of the addresses wait until the change is
     /// durable, while all other work continues.
     pub(crate) fn advance_replicated(&mut self, now: Instant) -> bool {
-        if self.exchange_subnets(now) {
+        if self.follow_floating(now) || self.exchange_subnets(now) {
             return true;
         }
         if let Some(ipam) = self.ipam.as_mut().filter(|ipam| ipam.state.lineage().is_none()) {
@@ -86,7 +86,7 @@ impl ControlPlane {
             return true;
         }
         // The step of the allocator may have changed the subnets without an output.
-        if self.exchange_subnets(now) || self.exchange_marks() {
+        if self.exchange_subnets(now) || self.exchange_marks() || self.publish_steering(now) {
             return true;
         }
         if let Some((ticket, reply)) = self.durability.take_reply() {
@@ -110,7 +110,7 @@ impl ControlPlane {
             self.commands.push_back(Command::PublishZone(zone));
             return true;
         }
-        if self.publish_policies() || self.persist_table() {
+        if self.publish_policies(now) || self.persist_table() {
             return true;
         }
         let addresses = self.durability.take_message();
@@ -242,6 +242,7 @@ impl ControlPlane {
         // Only neighbors with a path are held through a restart, so each change counts.
         self.persist_neighbors();
         self.tunnels.changed(now);
+        self.floating.is_outdated = true;
         // Routes leave a direct path before it ends, and take it after it begins.
         if path.is_none() {
             self.publish_hops(now);
@@ -252,18 +253,18 @@ impl ControlPlane {
         } else {
             self.publish_forwarding();
         }
+        self.restart_timers.routes_changed(&self.topology, now);
     }
 
     pub(crate) fn publish(&mut self) {
         let routes = self.routes();
         self.commands.push_back(Command::SetRoutes(routes));
+        self.steering.is_outdated = true;
+        self.floating.is_outdated = true;
         self.publish_forwarding();
-        let topology = &self.topology;
-        self.restart_timers
-            .routes_changed(|peer| topology.unicast(peer).is_some());
     }
 
-    fn publish_forwarding(&mut self) {
+    pub(crate) fn publish_forwarding(&mut self) {
         let forwarding = self.forwarding();
         self.commands.push_back(Command::Forward(forwarding));
     }
@@ -303,6 +304,7 @@ impl ControlPlane {
         self.auxiliary.table.state.set_epoch(self.mesh.epoch());
         self.auxiliary.handle(Input::Reachable(&peers), now);
         self.absent_hosts.set_reachable(&peers);
+        self.labels.doubt();
         self.forget_networks_of_the_gone();
         let records = self.topology.peers.values();
         let changed = records.filter(|record| self.nicknames.get(&record.name) != Some(&record.nickname));

@@ -23,6 +23,7 @@ use crate::auxiliary::{Auxiliary, Input};
 use crate::command::{Command, IncomingHeartbeat, SleeveHeartbeat};
 use crate::config::ControlConfig;
 use crate::durability::DurabilityQueue;
+use crate::floating::FloatingState;
 use crate::hops::Hops;
 use crate::neighbors::Neighbors;
 use crate::networks::{AbsentHosts, NewNetwork};
@@ -40,6 +41,9 @@ use crate::tunnels::TunnelMemory;
 
 /// Interval of the check for MAC addresses without recent frames, on a bridge
 const STATION_CHECK: Duration = Duration::from_secs(60);
+
+/// Time in which the changes arrive that a host has made to its names while it was unreachable
+const RETURN_DELAY: Duration = Duration::from_secs(1);
 
 /// Sources of randomness; keys come from the kernel, so that a copied process draws other keys
 #[derive(Debug)]
@@ -72,6 +76,7 @@ pub struct ControlPlane {
     pub(crate) ipam: Option<Replicated<Ipam>>,
     pub(crate) names: Replicated<Names>,
     pub(crate) auxiliary: Auxiliary,
+    pub(crate) labels: crate::labels::Labels,
     /// Nicknames of all peers, also of unreachable ones
     pub(crate) nicknames: Arc<BTreeMap<PeerName, NickName>>,
     /// Key messages that wait for the record of their neighbor
@@ -86,11 +91,13 @@ pub struct ControlPlane {
     pub(crate) restart_timers: RestartTimers,
     pub(crate) direct_peers: DirectPeers,
     pub(crate) hops: Hops,
+    pub(crate) steering: crate::steering::Steering,
     pub(crate) tunnels: TunnelMemory,
     pub(crate) target_wait: TargetWait,
     pub(crate) reconnects: Reconnects,
     pub(crate) absent_hosts: AbsentHosts,
     pub(crate) marks: crate::networks::Marks,
+    pub(crate) floating: FloatingState,
     /// Next check for silent MAC addresses, if the sleeve keeps their table
     pub(crate) expire_at: Option<Instant>,
     pub(crate) commands: VecDeque<Command>,
@@ -193,20 +200,26 @@ impl ControlPlane {
             config.identity.clone(),
             config.epoch,
             config.dns_domain.clone(),
-        );
+        )
+        .with_return_delay(RETURN_DELAY);
         let neighbors = persisted.neighbors.into_iter().map(|(peer, _address)| peer);
         let neighbors: Vec<PeerName> = neighbors.chain(mesh.shortcuts()).collect();
+        let mut auxiliary = Auxiliary::new(&config, unix_ms, rng);
+        auxiliary.table.state.restore(persisted.table);
         let mut plane = Self {
             topology: Arc::clone(mesh.topology()),
             ipam: ipam.map(|ipam| Replicated::new(ipam, config.name, ADDRESSES)),
             names: Replicated::new(names, config.name, NAMES),
-            auxiliary: Auxiliary::new(&config, unix_ms, rng),
+            floating: FloatingState::new(&config, &auxiliary.table.state, now),
+            auxiliary,
+            labels: crate::labels::Labels::default(),
             nicknames: Arc::new(persisted.nicknames.into_iter().collect()),
             key_messages: Vec::new(),
             nicknames_due: None,
             restart_timers: RestartTimers::new(neighbors.into_iter().collect(), config.restart_grace, now),
             direct_peers: DirectPeers::default(),
             hops: Hops::default(),
+            steering: crate::steering::Steering::default(),
             target_wait: TargetWait::default(),
             tunnels: TunnelMemory::new(persisted.tunnels, config.restart_grace, now),
             reconnects: Reconnects::default(),
@@ -231,12 +244,14 @@ impl ControlPlane {
             mesh,
             unix_ms,
         };
-        plane.auxiliary.table.state.restore(persisted.table);
+        plane.resume_routes();
         // The allocator tells the present ones, unless it has none.
         plane.set_own_subnets(BTreeSet::new());
         plane.restore_networks(persisted.known_networks, persisted.networks);
         plane.persist(Persist::ShortId(plane.mesh.short_id()));
         plane.publish();
+        // Before the table drops the sections of removed hosts, whose reservations have to stay.
+        plane.follow_floating(now);
         plane.update_reachability(now);
         plane
     }
@@ -340,8 +355,13 @@ impl ControlPlane {
 
     /// Like [`ControlPlane::measure_traffic`], also for a host with a device for each neighbor
     pub fn measure_frames(&mut self, frames: &KernelFrames, now: Instant) {
-        self.neighbors
-            .measure_traffic(frames, |peer| self.mesh.is_calm(peer), now);
+        // A standby takes over only when every path to the active router is gone, also the idle ones.
+        let routers = self.floating.replaceable_routers();
+        self.neighbors.set_replaceable(&routers);
+        let is_calm = |peer| {
+            self.mesh.is_calm(peer) && !routers.contains(&peer) && !routers.contains(&self.config.name)
+        };
+        self.neighbors.measure_traffic(frames, is_calm, now);
         self.neighbors
             .check_relaying(|peer| self.topology.relayed_over(peer), now);
     }
@@ -401,8 +421,16 @@ impl ControlPlane {
         self.mesh.shut_down(departure, now);
     }
 
+    /// Reports, before [`Self::handle_timeout`], the number of heartbeats that wait in the driver
+    pub const fn set_backlog(&mut self, heartbeats: usize) {
+        self.neighbors.set_backlog(heartbeats);
+    }
+
     /// Handles expired timers
     pub fn handle_timeout(&mut self, now: Instant) {
+        if let Some((due, _reason)) = self.mesh.poll_timeout() {
+            self.neighbors.note_wake_up(due, now);
+        }
         self.mesh.handle_timeout(now);
         self.neighbors.handle_timeout(now);
         if let Some(ipam) = &mut self.ipam {
@@ -444,6 +472,7 @@ impl ControlPlane {
             self.restart_timers.poll_timeout(),
             self.direct_peers.poll_timeout(),
             self.tunnels.poll_timeout(),
+            self.steering.poll_timeout(),
             self.hops.poll_timeout(),
             self.expire_at,
             self.nicknames_due,
@@ -453,6 +482,8 @@ impl ControlPlane {
             self.names.state.poll_timeout(),
             self.names.poll_timeout(),
             self.auxiliary.poll_timeout(),
+            self.labels.poll_timeout(),
+            self.floating.poll_timeout(),
         ];
         times.into_iter().flatten().min()
     }
@@ -475,6 +506,7 @@ impl ControlPlane {
             Arc::new(self.routes()),
             self.neighbors.sessions(),
         )
+        .steered_by(Arc::clone(&self.steering.directory))
     }
 
     pub(crate) fn persist(&mut self, change: Persist) {

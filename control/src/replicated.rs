@@ -1,8 +1,7 @@
 //! State that all peers replicate, and its channel of the mesh.
 
-use std::cell::RefCell;
-use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::collections::BTreeMap;
+use std::time::Instant;
 
 use gossip::{Channel, Topology};
 use model::PeerName;
@@ -29,22 +28,14 @@ pub(crate) const IPV6: Channel = Channel(9);
 /// Gossip channel for the table, whose topics serve all further features
 pub(crate) const TABLE: Channel = Channel(10);
 
-/// Time without changes after which the neighbors that a tree has left out get a hash
-const QUIET: Duration = Duration::from_secs(1);
-
 /// A replicated state with its exchange between neighbors
 #[derive(Debug)]
 pub(crate) struct Replicated<R> {
     pub(crate) state: R,
     exchange: Exchange,
     channel: Channel,
-    /// The neighbors, while this peer only answers them
-    unaddressed: Option<BTreeSet<PeerName>>,
-    /// Changes follow the broadcast tree of their origin, instead of going to all neighbors that it does not reach
-    follows_trees: bool,
-    /// The neighbors that these trees have left out, and the time for a comparison with them
-    left_out: BTreeSet<PeerName>,
-    left_out_due: Option<Instant>,
+    /// The neighbors, while this peer only answers them, each with true if it follows trees
+    unaddressed: Option<BTreeMap<PeerName, bool>>,
 }
 
 impl<R: Replica> Replicated<R> {
@@ -54,30 +45,21 @@ impl<R: Replica> Replicated<R> {
             exchange: Exchange::new(name),
             channel,
             unaddressed: None,
-            follows_trees: false,
-            left_out: BTreeSet::new(),
-            left_out_due: None,
         }
     }
 
     /// Returns a state that sends nothing by itself before [`Replicated::speak`]
     pub(crate) fn silent(state: R, name: PeerName, channel: Channel) -> Self {
         Self {
-            unaddressed: Some(BTreeSet::new()),
+            unaddressed: Some(BTreeMap::new()),
             ..Self::new(state, name, channel)
         }
     }
 
-    /// Has each change reach each host about once
-    pub(crate) const fn along_trees(mut self) -> Self {
-        self.follows_trees = true;
-        self
-    }
-
     /// Starts the exchange with all neighbors, if the state was silent
     pub(crate) fn speak(&mut self, now: Instant) {
-        for neighbor in self.unaddressed.take().into_iter().flatten() {
-            self.up(neighbor, now);
+        for (neighbor, follows_trees) in self.unaddressed.take().into_iter().flatten() {
+            self.up(neighbor, follows_trees, now);
         }
     }
 
@@ -87,10 +69,12 @@ impl<R: Replica> Replicated<R> {
     }
 
     /// Starts the exchange with a neighbor, or restarts it
-    pub(crate) fn up(&mut self, neighbor: PeerName, now: Instant) {
+    pub(crate) fn up(&mut self, neighbor: PeerName, follows_trees: bool, now: Instant) {
         match &mut self.unaddressed {
-            Some(neighbors) => drop(neighbors.insert(neighbor)),
-            None => self.exchange.up(neighbor, &self.state, now),
+            Some(neighbors) => drop(neighbors.insert(neighbor, follows_trees)),
+            None => self
+                .exchange
+                .add_neighbor(neighbor, follows_trees, &self.state, now),
         }
     }
 
@@ -125,29 +109,14 @@ impl<R: Replica> Replicated<R> {
         topology: &Topology,
         now: Instant,
     ) -> Result<(), Malformed> {
-        // When a connection ends, one side may report it before the other.
-        let names = |one: PeerName, other| {
-            let record = topology.peers.get(&one);
-            record.is_some_and(|record| record.connections.contains(other))
-        };
-        let left_out = RefCell::new(Vec::new());
-        let is_served = |origin, neighbor| {
-            if names(origin, neighbor) && names(neighbor, origin) {
-                return true;
-            }
-            let has_other_parent = self.follows_trees && !topology.broadcast(origin).contains(&neighbor);
-            left_out.borrow_mut().extend(has_other_parent.then_some(neighbor));
-            has_other_parent
-        };
-        let handled = self
-            .exchange
-            .handle_message(from, bytes, &mut self.state, keys, is_served, now);
-        // That parent may be of a release without this channel, or know another topology.
-        for neighbor in left_out.take() {
-            self.left_out.insert(neighbor);
-            self.left_out_due = Some(now + QUIET);
-        }
-        handled
+        let delivery = |origin, neighbor| topology.delivery(origin, neighbor);
+        self.exchange
+            .receive(from, bytes, &mut self.state, keys, delivery, now)
+    }
+
+    /// Repairs the trees of the latest changes
+    pub(crate) fn topology_changed(&mut self, now: Instant) {
+        self.exchange.topology_changed(now);
     }
 
     /// Sends local changes to all neighbors
@@ -157,21 +126,12 @@ impl<R: Replica> Replicated<R> {
 
     /// Handles expired timers of the exchange; the caller handles those of the state
     pub(crate) fn handle_timeout(&mut self, now: Instant) {
-        if self.left_out_due.take_if(|due| *due <= now).is_some() {
-            for neighbor in std::mem::take(&mut self.left_out) {
-                self.doubt(neighbor, now);
-            }
-        }
         self.exchange.handle_timeout(&self.state, now);
     }
 
     /// Returns the time for [`Replicated::handle_timeout`]
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
-        self.exchange
-            .poll_timeout()
-            .into_iter()
-            .chain(self.left_out_due)
-            .min()
+        self.exchange.poll_timeout()
     }
 
     /// Returns the next message and its neighbor

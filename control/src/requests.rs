@@ -30,7 +30,7 @@ impl ControlPlane {
                 self.reply(id, result);
             }
             Request::Policies(request) => {
-                let result = self.handle_policy_request(request);
+                let result = self.handle_policy_request(request, now);
                 self.reply(id, result);
             }
         }

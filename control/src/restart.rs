@@ -1,7 +1,7 @@
 //! Delays after a restart: until frames of containers are read, and until adopted flows are reconciled.
 //!
 //! ```text
-//! start ──► every earlier neighbor has a route, or a second is over ──► read frames
+//! start ──► every earlier neighbor has a route, or the first route is a second old ──► read frames
 //!
 //!      every earlier neighbor has a path       time for a better path is over
 //! ┌─────────┐ ─────────────────────────────────► ┌──────┐ ─────────────────► reconcile
@@ -14,7 +14,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use gossip::Mesh;
+use gossip::{Mesh, Topology};
 use model::PeerName;
 
 use crate::command::Command;
@@ -22,7 +22,7 @@ use crate::command::Command;
 /// Time after all neighbors have paths: the first path may be the sleeve, and fastdp follows a heartbeat later
 const RECONCILE_DELAY: Duration = Duration::from_secs(2);
 
-/// Maximum delay for frames of containers, which wait in the TAP
+/// Time for which frames that could be sent wait in the TAP, along with those for later neighbors
 const READ_DELAY: Duration = Duration::from_secs(1);
 
 /// Timers after a restart
@@ -42,7 +42,7 @@ impl RestartTimers {
     pub(crate) fn new(awaited: BTreeSet<PeerName>, grace: Duration, now: Instant) -> Self {
         Self {
             started: now,
-            read_at: Some(if awaited.is_empty() { now } else { now + READ_DELAY }),
+            read_at: Some(if awaited.is_empty() { now } else { now + grace }),
             reconcile_at: Some(now + grace),
             awaited,
         }
@@ -72,11 +72,14 @@ impl RestartTimers {
     }
 
     /// Handles new routes: frames are read once the sleeve can forward them to every earlier neighbor
-    pub(crate) fn routes_changed(&mut self, has_route: impl Fn(PeerName) -> bool) {
-        if let Some(at) = &mut self.read_at
-            && self.awaited.iter().all(|peer| has_route(*peer))
-        {
+    pub(crate) fn routes_changed(&mut self, topology: &Topology, now: Instant) {
+        let Some(at) = &mut self.read_at else { return };
+        let has_route = |peer: &PeerName| topology.unicast(*peer).is_some();
+        if self.awaited.iter().all(has_route) {
             *at = self.started;
+        } else if topology.peers.keys().any(has_route) {
+            // Before the first route, every frame that is read is lost, so waiting costs nothing.
+            *at = (*at).min(now + READ_DELAY);
         }
     }
 

@@ -92,6 +92,10 @@ impl overlay::Routes for TopologyRoutes {
         }
     }
 
+    fn is_behind(&self, source: PeerName, neighbor: PeerName, peer: PeerName) -> bool {
+        self.topology.branch(source, peer) == Some(neighbor)
+    }
+
     fn tunnel_carries(&self, neighbor: PeerName) -> Carries {
         let limited = self.hops.as_ref().and_then(|hops| hops.carries.get(&neighbor));
         limited.copied().unwrap_or(Carries::All)

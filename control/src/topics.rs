@@ -7,6 +7,7 @@ use replica::table::{Lifetime, Table, Topic};
 use serde::{Deserialize, Serialize};
 
 use crate::config::ControlConfig;
+use crate::floating::{Receipts, Reservations, RouteOffers, Selections};
 use crate::persisted::Persist;
 use crate::plane::ControlPlane;
 
@@ -23,6 +24,19 @@ impl Topic for HostSubnets {
     type Key = Ipv4Network;
     type Value = InUse;
 }
+
+/// The neighbors that a host holds without a connection, while it knows a policy
+pub(crate) struct SilentNeighbors;
+
+impl Topic for SilentNeighbors {
+    const NAME: &'static str = "silent";
+    const LIFETIME: Lifetime = Lifetime::REACHABLE;
+    type Key = model::PeerName;
+    type Value = InUse;
+}
+
+/// The topics that hosts of earlier releases do not miss, because they get whole reports instead
+pub(crate) const OF_POLICIES: [&str; 2] = [policy::HostLabels::NAME, SilentNeighbors::NAME];
 
 /// The few addresses of a host's containers that other hosts have to treat differently
 pub(crate) struct MarkedAddresses;
@@ -45,16 +59,28 @@ impl Topic for MarkedAddresses {
 
 pub(crate) fn table(config: &ControlConfig) -> Table {
     Table::new(config.name, config.identity.clone(), config.epoch)
+        .with_topic::<crate::steering::SteeringTopic>()
+        .with_topic::<policy::HostLabels>()
+        .with_topic::<SilentNeighbors>()
         .with_topic::<HostSubnets>()
         .with_topic::<MarkedAddresses>()
+        .with_topic::<Reservations>()
+        .with_topic::<RouteOffers>()
+        .with_topic::<Selections>()
+        .with_topic::<Receipts>()
 }
 
 impl ControlPlane {
-    /// Tells the table which hosts have not been removed
-    pub(crate) fn follow_members(&mut self) {
+    /// Returns the allocation in which this host takes part, or which it only passes on
+    pub(crate) fn allocation(&self) -> Option<&ipam::Ipam> {
         let relayed = || self.auxiliary.relay.as_ref()?.state.copy();
-        let allocation = self.ipam.as_ref().map(|ipam| &ipam.state).or_else(relayed);
-        let members = BTreeSet::from_iter(allocation.into_iter().flat_map(ipam::Ipam::members));
+        self.ipam.as_ref().map(|ipam| &ipam.state).or_else(relayed)
+    }
+
+    /// Follows a change of the allocation, and tells the table which hosts have not been removed
+    pub(crate) fn follow_members(&mut self) {
+        self.steering.is_outdated = true;
+        let members = BTreeSet::from_iter(self.allocation().into_iter().flat_map(ipam::Ipam::members));
         self.auxiliary.table.state.set_members(members);
     }
 

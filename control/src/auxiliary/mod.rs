@@ -34,10 +34,14 @@ pub(crate) struct Auxiliary {
 /// An event that concerns all states
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Input<'a> {
-    Up(PeerName),
+    Up {
+        neighbor: PeerName,
+        follows_trees: bool,
+    },
     Down(PeerName),
     /// This neighbor may have missed a change
     Doubt(PeerName),
+    TopologyChanged,
     Reachable(&'a BTreeSet<PeerName>),
     Timeout,
 }
@@ -71,7 +75,7 @@ impl Auxiliary {
             .is_none()
             .then(|| Relay::new(name, identity(), unix_ms, rng));
         Self {
-            table: Replicated::silent(topics::table(config), name, TABLE).along_trees(),
+            table: Replicated::silent(topics::table(config), name, TABLE),
             holders: Replicated::silent(Holders::new(name, identity(), config.epoch, range), name, HOLDERS),
             networks: Replicated::silent(Registry::new(name, identity(), config.epoch), name, NETWORKS),
             ipv6: Replicated::silent(Ipv6Hosts::new(name, identity(), config.epoch), name, IPV6),
@@ -143,7 +147,11 @@ impl<S: State> AnyState for Replicated<S> {
 
     fn handle(&mut self, input: Input<'_>, now: Instant) {
         match input {
-            Input::Up(neighbor) => self.up(neighbor, now),
+            Input::Up {
+                neighbor,
+                follows_trees,
+            } => self.up(neighbor, follows_trees, now),
+            Input::TopologyChanged => self.topology_changed(now),
             Input::Down(neighbor) => {
                 self.down(neighbor);
                 self.state.forget_neighbor(neighbor);

@@ -19,6 +19,8 @@ pub(super) struct Echoes {
     sealer: HeartbeatSealer,
     filter: Arc<HeartbeatFilter>,
     interval: Duration,
+    /// Minimum interval on a host that lacks CPU time
+    pub(super) pace: Duration,
     is_silent: bool,
     next: Instant,
     returned: Option<Instant>,
@@ -34,6 +36,7 @@ impl Echoes {
             sealer: HeartbeatSealer::new(key, PathKind::Fastdp),
             filter: Arc::new(filter),
             interval,
+            pace: Duration::ZERO,
             is_silent: false,
             next: now + interval,
             returned: None,
@@ -62,7 +65,7 @@ impl Echoes {
 
     /// Returns true if the neighbor's kernel forwarded frames recently
     pub(super) fn are_returned(&self, now: Instant) -> bool {
-        let recently = |at| now.saturating_duration_since(at) < self.interval * MISSED;
+        let recently = |at| now.saturating_duration_since(at) < self.interval.max(self.pace) * MISSED;
         self.returned.is_some_and(recently)
     }
 
@@ -75,7 +78,12 @@ impl Echoes {
         if now < self.next {
             return None;
         }
-        self.next = now + if self.is_silent { self.interval } else { KEEPALIVE };
+        self.next = now
+            + if self.is_silent {
+                self.interval.max(self.pace)
+            } else {
+                KEEPALIVE
+            };
         let unused = HeartbeatFields {
             id: 0,
             sequence: 0,

@@ -29,6 +29,8 @@ pub(super) struct Detour {
     pub(super) is_in_topology: bool,
     /// This host has a sound path to another neighbor
     pub(super) has_first_hop: bool,
+    /// The neighbor is a router whose standby takes over when no host has a path to it
+    pub(super) has_standby: bool,
 }
 
 impl Detour {

@@ -15,6 +15,7 @@ mod params;
 mod probes;
 mod release;
 mod settings;
+mod strain;
 #[cfg(test)]
 mod tests;
 mod traffic;
@@ -41,6 +42,7 @@ pub use self::heartbeat_frame::HEARTBEAT_ETHERTYPE;
 use self::neighbor::Neighbor;
 pub(crate) use self::params::{HeartbeatKeys, PathParams, Protection};
 pub(crate) use self::settings::Settings;
+use self::strain::Strain;
 pub use self::traffic::KernelFrames;
 use self::traffic::KernelTraffic;
 use crate::session::Session;
@@ -140,6 +142,7 @@ pub(crate) struct Neighbors {
     sound: BTreeSet<PeerName>,
     deadlines: Deadlines<PeerName>,
     kernel_traffic: KernelTraffic,
+    strain: Strain,
     outputs: VecDeque<Output>,
 }
 
@@ -153,6 +156,7 @@ impl Neighbors {
             sound: BTreeSet::new(),
             deadlines: Deadlines::default(),
             kernel_traffic: KernelTraffic::default(),
+            strain: Strain::default(),
             outputs: VecDeque::new(),
         }
     }
@@ -225,6 +229,13 @@ impl Neighbors {
     pub(crate) fn set_detours(&mut self, relayable: &BTreeSet<PeerName>) {
         for (peer, neighbor) in &mut self.all {
             neighbor.detour.is_in_topology = relayable.contains(peer);
+        }
+    }
+
+    /// Names the routers that should rather be replaced than waited for
+    pub(crate) fn set_replaceable(&mut self, routers: &BTreeSet<PeerName>) {
+        for (peer, neighbor) in &mut self.all {
+            neighbor.detour.has_standby = routers.contains(peer);
         }
     }
 
@@ -370,10 +381,14 @@ impl Neighbors {
         relayed_over: impl Fn(PeerName) -> Option<PeerName>,
         now: Instant,
     ) {
+        // On a host that lacks CPU time, a silent sleeve proves little. Each path that it gave up would change the
+        // trees, and so make all hosts decide again.
+        let trusts_silence = self.strain.pace().is_zero();
         let changed = self.all.iter().filter_map(|(peer, neighbor)| {
             // Not computed for others, as this takes long in a large network.
-            let matters =
-                neighbor.has_tunnel_without_relay(&self.settings) && neighbor.probes.has_only_fastdp();
+            let matters = trusts_silence
+                && neighbor.has_tunnel_without_relay(&self.settings)
+                && neighbor.probes.has_only_fastdp();
             let relayed = matters.then(|| relayed_over(*peer)).flatten();
             (relayed != neighbor.relayed()).then_some((*peer, relayed))
         });
@@ -381,6 +396,15 @@ impl Neighbors {
         for (peer, relayed) in changed {
             self.with(peer, now, |neighbor, _rng| neighbor.set_relayed(relayed, now));
         }
+    }
+
+    /// Adapts heartbeats to the delay of a wake-up that was planned for `due`
+    pub(crate) fn note_wake_up(&mut self, due: Instant, now: Instant) {
+        self.strain.wake(due, now);
+    }
+
+    pub(crate) const fn set_backlog(&mut self, heartbeats: usize) {
+        self.strain.set_backlog(heartbeats);
     }
 
     /// Handles expired timers
@@ -459,6 +483,7 @@ impl Neighbors {
     /// Changes a neighbor, collects its outputs, and reports a changed path
     fn with(&mut self, peer: PeerName, now: Instant, change: impl FnOnce(&mut Neighbor, &mut dyn CryptoRng)) {
         if let Some(neighbor) = self.all.get_mut(&peer) {
+            neighbor.set_pace(self.strain.pace());
             change(neighbor, self.entropy.rng());
             self.poll_neighbor(peer, now);
         }

@@ -111,6 +111,7 @@ impl Neighbor {
             fastdp: HeartbeatChannel::new(PathKind::Fastdp, by_fastdp, &params.keys, ends.remote.ip()),
             sleeve: HeartbeatChannel::new(PathKind::Sleeve, by_sleeve, &params.keys, ends.remote),
             detour: Detour {
+                has_standby: false,
                 is_in_topology: params.is_on_demand,
                 has_first_hop: true,
             },

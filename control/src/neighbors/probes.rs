@@ -53,6 +53,10 @@ impl Probes {
         }
     }
 
+    pub(super) fn set_pace(&mut self, pace: Duration) {
+        self.each(|probe| probe.set_pace(pace));
+    }
+
     /// Stops all heartbeats and keeps the state of both paths
     pub(super) fn freeze(&mut self) {
         self.each(PathProbe::freeze);

@@ -65,11 +65,14 @@ impl ControlPlane {
         }
         let have_lists_changed = self.auxiliary.holders.state.take_subnets().is_some();
         let has_topic_changed = self.absent_hosts.update(&mut self.auxiliary.table.state, now);
-        if !(have_networks_changed || have_lists_changed || has_topic_changed) {
+        let have_reservations_changed = std::mem::take(&mut self.floating.has_avoided_changed);
+        self.floating.is_outdated |= have_networks_changed;
+        if !(have_networks_changed || have_lists_changed || has_topic_changed || have_reservations_changed) {
             return false;
         }
         let all = self.subnets_in_use();
         let mut avoided: BTreeSet<Ipv4Network> = all.iter().map(|(subnet, _)| *subnet).collect();
+        avoided.extend(&self.floating.avoided);
         for (_host, entry) in self.valid_entries() {
             avoided.extend(&entry.network.subnets);
             avoided.extend(entry.network.reserved.iter().copied().map(Ipv4Network::from));
@@ -179,6 +182,12 @@ impl ControlPlane {
         registry
             .all()
             .filter(move |(_host, entry)| !entry.removed || !entry.network.subnets.iter().any(&is_taken))
+    }
+
+    /// Returns the networks that some host has, once for each host
+    pub(crate) fn present_networks(&self) -> impl Iterator<Item = &NetworkSpec> {
+        let entries = self.auxiliary.networks.state.all();
+        entries.filter_map(|(_host, entry)| (!entry.removed).then_some(&entry.network))
     }
 
     /// Returns true if any network has a subnet of its own

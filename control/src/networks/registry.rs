@@ -17,6 +17,9 @@ const MAX_BYTES: usize = 128 << 10;
 /// Maximum number of networks of all other hosts together
 const MAX_OF_OTHERS: usize = 32_768;
 
+/// The network under which hosts without the replicated table learn the reserved addresses
+pub(super) const RESERVATIONS: &str = "(reservations)";
+
 /// A network in one runtime of one host
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Entry {
@@ -74,6 +77,7 @@ pub(crate) struct Registry {
     lists: HostLists<Published>,
     known: KnownNetworks,
     has_changed: bool,
+    reserved: Vec<std::net::Ipv4Addr>,
 }
 
 impl Registry {
@@ -82,6 +86,7 @@ impl Registry {
             lists: HostLists::new(name, identity, epoch),
             known: KnownNetworks::default(),
             has_changed: false,
+            reserved: Vec::new(),
         }
     }
 
@@ -115,10 +120,32 @@ impl Registry {
     pub(super) fn set_own(&mut self, mut own: Vec<Entry>) {
         own.truncate(MAX_OF_HOST);
         if own != self.known.own {
-            self.lists.publish(Published::of(&own));
             self.known.own = own;
+            self.publish();
             self.has_changed = true;
         }
+    }
+
+    /// Replaces the reserved addresses that this host lists
+    pub(crate) fn set_reserved(&mut self, addresses: Vec<std::net::Ipv4Addr>) {
+        if addresses != self.reserved {
+            self.reserved = addresses;
+            self.publish();
+        }
+    }
+
+    fn publish(&mut self) {
+        let reserved = self.reserved.chunks(api::NETWORK_LIST_LIMIT).map(|addresses| {
+            let mut network = NetworkSpec::new(RESERVATIONS);
+            network.reserved = addresses.to_vec();
+            Entry {
+                runtime: Runtime::Unknown,
+                removed: false,
+                network,
+            }
+        });
+        let entries = Vec::from_iter(self.known.own.iter().cloned().chain(reserved));
+        self.lists.publish(Published::of(&entries));
     }
 
     /// Forgets the networks of the unreachable hosts that fulfill a condition

@@ -119,6 +119,7 @@ impl ControlPlane {
                 listed.conflicts.push(text);
             }
         }
+        by_name.remove(super::registry::RESERVATIONS);
         for listed in by_name.values_mut() {
             listed.shortage = self.shortage_of(listed);
         }
@@ -188,7 +189,10 @@ impl ControlPlane {
         let in_use_or_kept = &in_use | &uses(&kept);
         let named = self.names.state.entries().map(|listed| listed.entry.address);
         let held = ipam.state.active().map(|held| held.network.ip());
-        let addresses: BTreeSet<Ipv4Addr> = named.chain(held).collect();
+        let addresses: BTreeSet<Ipv4Addr> = named
+            .chain(held)
+            .chain(self.hosts_of_reserved().into_keys())
+            .collect();
         let chosen = ipam::choose_subnet_where(name, range, &in_use_or_kept, &addresses, &is_reachable)
             .or_else(|| ipam::choose_subnet_where(name, range, &in_use, &addresses, &is_reachable))
             .or_else(|| ipam::choose_subnet_where(name, range, &in_use, &addresses, &has_supply))

@@ -16,6 +16,9 @@ use crate::{KeepReason, KeptAddress, status};
 
 impl ControlPlane {
     pub(super) fn handle_ipam_request(&mut self, id: RequestId, request: IpamRequest, now: Instant) {
+        let Some(request) = self.unless_reserved(id, request, now) else {
+            return;
+        };
         let ticket = Ticket(id.0);
         let default_subnet = self.config.ipam.as_ref().map(|ipam| ipam.default_subnet);
         let directory = self.directory();
@@ -154,6 +157,29 @@ impl ControlPlane {
             }
         };
         self.reply(id, response);
+    }
+
+    /// Handles the part of a request that concerns reserved addresses; returns the request if the allocator needs it
+    fn unless_reserved(&mut self, id: RequestId, request: IpamRequest, now: Instant) -> Option<IpamRequest> {
+        if let IpamRequest::Claim { container, address } = &request
+            && self.is_reserved(address.ip())
+        {
+            self.claim_reserved(id, container.clone(), *address, now);
+            return None;
+        }
+        if let IpamRequest::Transfer { address, to } = &request
+            && self.is_reserved(address.ip())
+        {
+            let transferred = self.transfer_reserved(to.clone(), address.ip(), now);
+            self.reply(id, transferred.map(|()| Response::Done));
+            return None;
+        }
+        if let IpamRequest::Release { container, address } = &request {
+            self.vacate_reserved(container, *address);
+        } else if let IpamRequest::Revert(container, address) = &request {
+            self.vacate_reserved(container, Some(*address));
+        }
+        Some(request)
     }
 
     /// Replies once a change of the networks is in force and stored

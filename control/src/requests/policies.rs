@@ -1,9 +1,10 @@
 //! Requests about the replicated policies.
 
+use std::sync::Arc;
 use std::time::Instant;
 
 use api::ApiError;
-use policy::Record;
+use policy::{FullReport, Record};
 
 use crate::command::Command;
 use crate::plane::ControlPlane;
@@ -15,29 +16,40 @@ impl ControlPlane {
         self.auxiliary.policies.state.restore(records, now);
     }
 
-    pub(super) fn handle_policy_request(&mut self, request: PolicyRequest) -> Result<Response, ApiError> {
+    pub(super) fn handle_policy_request(
+        &mut self,
+        request: PolicyRequest,
+        now: Instant,
+    ) -> Result<Response, ApiError> {
         let shared = &mut self.auxiliary.policies.state;
         let response = match request {
             PolicyRequest::Change(changes) => shared
                 .change(&changes, self.unix_ms)
                 .map(Response::PoliciesChanged),
-            PolicyRequest::Report(report) => shared
-                .report(report.as_ref(), self.unix_ms)
-                .map(Response::Reported),
-            PolicyRequest::ReportFully(report) => shared
-                .report_fully(report.as_deref(), self.unix_ms)
-                .map(Response::Reported),
+            PolicyRequest::Report(summary) => {
+                let without_details = |summary| {
+                    let mut report = FullReport::default();
+                    report.summary = summary;
+                    Arc::new(report)
+                };
+                self.set_report(summary.map(without_details), now)
+                    .map(Response::Reported)
+            }
+            PolicyRequest::ReportFully(report) => self.set_report(report, now).map(Response::Reported),
         };
         // Before the reply, so that its receiver finds the change.
-        self.publish_policies();
+        self.publish_policies(now);
         response
     }
 
-    /// Publishes the state if it has changed; returns true then
-    pub(crate) fn publish_policies(&mut self) -> bool {
-        let snapshot = self.auxiliary.policies.state.take_snapshot();
-        let has_changed = snapshot.is_some();
-        self.commands.extend(snapshot.map(Command::PublishPolicies));
-        has_changed
+    /// Publishes the labels and the records if they have changed; returns true then
+    pub(crate) fn publish_policies(&mut self, now: Instant) -> bool {
+        let have_labels_changed = self.exchange_labels(now);
+        let Some(snapshot) = self.auxiliary.policies.state.take_snapshot() else {
+            return have_labels_changed;
+        };
+        self.labels.doubt();
+        self.commands.push_back(Command::PublishPolicies(snapshot));
+        true
     }
 }

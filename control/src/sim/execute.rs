@@ -79,6 +79,7 @@ impl World {
             | Command::SetPath(..)
             | Command::SetRoutes(_)
             | Command::Forward(_)
+            | Command::Steer(_)
             | Command::OpenNat(_)
             | Command::ReadFrames
             | Command::ReconcileFlows
@@ -88,7 +89,9 @@ impl World {
             | Command::Reply(..)
             | Command::ReplyWhenPersisted(..)
             | Command::PublishPolicies(_)
+            | Command::PublishLabels(_)
             | Command::PublishClosedSubnets(_)
+            | Command::PublishFloating(_)
             | Command::PublishLostAddresses(_)
             | Command::PublishZone(_) => self.hosts[host].execute(command, self.now - self.start),
         }

@@ -77,9 +77,18 @@ impl Flight {
 impl World {
     /// Delivers a flight that is due, or keeps it until its receiver runs again
     pub(super) fn deliver(&mut self, flight: Flight) {
+        // The control task handles its timers however many inputs wait.
+        if let Some(to) = flight.receiver().filter(|to| self.hosts[*to].quota.is_some()) {
+            self.run_timers(to);
+        }
+        let is_datagram = !matches!(flight, Flight::Tcp { .. } | Flight::Refused { .. });
         let paused_until = flight.receiver().and_then(|to| self.hosts[to].paused_until);
         match paused_until.filter(|until| *until > self.now) {
-            Some(until) if matches!(flight, Flight::Heartbeat { .. }) => {
+            Some(_) if is_datagram && flight.receiver().is_some_and(|to| self.overflows_socket(to)) => {}
+            Some(until)
+                if matches!(flight, Flight::Heartbeat { .. })
+                    && flight.receiver().is_some_and(|to| self.hosts[to].quota.is_none()) =>
+            {
                 self.in_flight.plan(until + TURN, flight)
             }
             Some(until) => self.in_flight.plan(until, flight),

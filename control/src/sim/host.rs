@@ -20,6 +20,7 @@ use replica::Identity;
 use zeroize::Zeroizing;
 
 use super::PORT;
+use super::quota::Quota;
 use crate::command::Command;
 use crate::config::{ControlConfig, IpamConfig};
 use crate::neighbors::HeartbeatDrop;
@@ -35,6 +36,7 @@ use crate::status;
 pub(crate) struct Setup {
     pub(crate) fastdp: FastdpHere,
     pub(crate) password: bool,
+    pub(crate) mesh: MeshMode,
     pub(crate) address: Option<IpAddr>,
     pub(crate) underlay_mtu: u16,
     pub(crate) overlay_mtu: Option<u16>,
@@ -45,6 +47,7 @@ impl Setup {
     pub(crate) const USUAL: Self = Self {
         fastdp: FastdpHere::Datapath,
         password: false,
+        mesh: MeshMode::Auto,
         address: None,
         underlay_mtu: 1500,
         overlay_mtu: None,
@@ -68,9 +71,14 @@ pub(crate) struct Host {
     pub(crate) ipam: Option<IpamConfig>,
     /// Changes of the address allocation are durable at once, and not never
     pub(crate) has_disk: bool,
+    /// A boot finds the allocation on that disk
+    pub(crate) keeps_allocation: bool,
     pub(crate) plane: Option<ControlPlane>,
     /// The daemon gets no CPU before this time
     pub(super) paused_until: Option<Instant>,
+    pub(super) quota: Option<Quota>,
+    /// Number of inputs and commands so far
+    pub(crate) steps: u64,
     /// Sessions whose datagrams the sleeve accepts
     pub(crate) listening: BTreeMap<SessionId, Arc<Session>>,
     /// Neighbors that may use fastdp
@@ -121,8 +129,11 @@ impl Host {
             starts: 0,
             ipam: None,
             has_disk: false,
+            keeps_allocation: false,
             plane: None,
             paused_until: None,
+            quota: None,
+            steps: 0,
             listening: BTreeMap::new(),
             fastdp: BTreeMap::new(),
             returns_echoes_of: BTreeSet::new(),
@@ -244,7 +255,7 @@ impl Host {
             network: NetworkName::default(),
             port: PORT,
             discovery: true,
-            mesh: MeshMode::Auto,
+            mesh: setup.mesh,
             conn_limit: None,
             trusted_subnets: Vec::new(),
             fastdp: setup.fastdp,
@@ -303,6 +314,9 @@ impl Host {
                 Persist::Networks(networks) => persisted.networks = networks,
                 Persist::KnownNetworks(known) => persisted.known_networks = Some(known),
                 Persist::Table(sections) => table.extend(sections),
+                Persist::Ipam(_number, change) if self.keeps_allocation => {
+                    persisted.ipam.get_or_insert_default().apply(change);
+                }
                 Persist::Nicknames(_) | Persist::Ipam(..) => {}
             }
         }
@@ -358,13 +372,15 @@ impl Host {
             Command::ExpireStations => self.expiries += 1,
             Command::Persist(change) => self.persisted.push(change),
             Command::PublishPolicies(_)
+            | Command::PublishLabels(_)
             | Command::PublishClosedSubnets(_)
+            | Command::PublishFloating(_)
             | Command::PublishLostAddresses(_) => {}
             Command::PublishZone(zone) => self.zone = Some(zone),
             Command::Reply(id, Ok(_response)) => self.completed.push(id),
             Command::Reply(_id, Err(error)) => self.refused.push(error.message),
             Command::ReplyWhenPersisted(id, _response) => self.completed.push(id),
-            Command::SetRoutes(_) | Command::Forward(_) | Command::OpenNat(_) => {}
+            Command::SetRoutes(_) | Command::Forward(_) | Command::Steer(_) | Command::OpenNat(_) => {}
             Command::Dial { .. }
             | Command::Send { .. }
             | Command::Close { .. }

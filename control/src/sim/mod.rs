@@ -7,6 +7,7 @@ mod execute;
 mod flights;
 mod host;
 mod operator;
+mod quota;
 mod wires;
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -309,15 +310,21 @@ impl World {
             self.deliver(flight);
         }
         for host in 0..self.hosts.len() {
-            if self.hosts[host].timeout().is_some_and(|due| due <= self.now) {
-                self.hosts[host].handle_timeout(self.now);
-                self.execute_commands(host);
-            }
+            self.run_timers(host);
+        }
+    }
+
+    fn run_timers(&mut self, host: usize) {
+        if self.hosts[host].timeout().is_some_and(|due| due <= self.now) {
+            self.hosts[host].handle_timeout(self.now);
+            self.execute_commands(host);
         }
     }
 
     pub(crate) fn execute_commands(&mut self, host: usize) {
+        self.count_step(host);
         while let Some(command) = self.hosts[host].poll_command(self.now) {
+            self.count_step(host);
             self.execute(host, command);
         }
     }

@@ -5,8 +5,9 @@ use std::time::Instant;
 
 use api::{CodedProblem, catalog};
 use model::PeerName;
-use replica::table::{AUTHOR_BYTES, TOTAL_BYTES};
+use replica::table::{AUTHOR_BYTES, TOTAL_BYTES, Topic as _};
 
+use crate::floating::{Receipts, Reservations, RouteOffers, Selections};
 use crate::plane::ControlPlane;
 use crate::reconnects::{CALM, TOO_MANY};
 use crate::replicated::ADDRESSES;
@@ -55,6 +56,17 @@ pub(super) fn problems(plane: &ControlPlane, causes: &[CodedProblem], now: Insta
         .values()
         .map(|record| (record.name, record.epoch));
     for (topic, hosts) in table.hosts_without_topics(&epochs.collect()) {
+        if crate::topics::OF_POLICIES.contains(&topic) {
+            continue;
+        }
+        let effect = match topic {
+            // The warning about the routes covers these.
+            Selections::NAME | Receipts::NAME => continue,
+            Reservations::NAME if plane.floating.avoided.is_empty() => continue,
+            Reservations::NAME => "; until then, they grant explicit requests for reserved addresses",
+            RouteOffers::NAME => "; until then, their containers use no advertised route or egress address",
+            _other => "",
+        };
         let mut names = Vec::from_iter(
             hosts
                 .iter()
@@ -63,7 +75,8 @@ pub(super) fn problems(plane: &ControlPlane, causes: &[CodedProblem], now: Insta
         );
         names.extend((hosts.len() > MAX_NAMED).then(|| format!("{} more", hosts.len() - MAX_NAMED)));
         let message = format!(
-            "this part of the replicated table is not shared with {}: upgrade weaved there, and on the hosts between",
+            "this part of the replicated table is not shared with {}: upgrade weaved there, and on the hosts \
+             between{effect}",
             names.join(", ")
         );
         problems.push(catalog::TOPIC_UNKNOWN.problem(format!("topic {topic}"), message));

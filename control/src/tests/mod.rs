@@ -3,7 +3,9 @@
 mod addresses;
 mod bridge_mtu;
 mod durability;
+mod floating;
 mod heartbeats;
+mod labels;
 mod last_paths;
 mod names;
 mod networks;
@@ -11,6 +13,7 @@ mod paths;
 mod queries;
 mod restarts;
 mod returns;
+mod sparse;
 mod symptoms;
 mod table;
 

@@ -404,7 +404,7 @@ fn each_returning_neighbor_renews_the_grace_time_of_the_others() {
 }
 
 #[test]
-fn reads_frames_when_all_neighbors_have_paths_or_after_a_second() {
+fn reads_frames_when_all_neighbors_have_paths_or_after_their_grace() {
     let mut world = connected();
     assert_eq!(world.hosts[0].read, [Duration::ZERO], "after a first start");
 
@@ -425,9 +425,27 @@ fn reads_frames_when_all_neighbors_have_paths_or_after_a_second() {
     world.run(ms(5000));
     assert_eq!(
         world.hosts[0].read.last(),
-        Some(&(booted + ms(1000))),
+        Some(&(booted + ms(5000))),
         "no neighbor returned"
     );
+}
+
+#[test]
+fn frames_wait_for_a_slow_first_neighbor_and_then_a_second_for_the_others() {
+    let mut world = World::new([USUAL; 3]);
+    world.connect(1, 0);
+    world.connect(2, 0);
+    world.run(ms(10_000));
+    world.stop(0, Departure::Restart);
+    world.unplug(2);
+    world.pause(1, ms(2000));
+    world.boot(0);
+    let booted = world.elapsed();
+
+    world.run(ms(6000));
+
+    let waited = *world.hosts[0].read.last().unwrap() - booted;
+    assert!((ms(2000)..ms(3500)).contains(&waited), "{waited:?}");
 }
 
 #[test]

@@ -159,6 +159,18 @@ catalog! {
     ADDRESS_OWNERS_DIFFER = "address_owners_differ", Error, AddressConflict, probe: false, "addresses.md",
         "A neighbor has another view of who owns the addresses.",
         "Upgrade all hosts; if it stays, run `weavectl reset` on the smaller side, and launch again.";
+    RESERVATION_LOST = "reservation_lost", Error, AddressConflict, probe: false, "reservations.md",
+        "A container is muted, because its reserved address has moved or was released.",
+        "Remove the container; or stop its replacement, and start it again.";
+    ROUTE_DOWN = "route_down", Error, LocalNetwork, probe: false, "routing.md",
+        "The packets of containers on an advertised route are lost.",
+        "Start or repair one of the routers that `weavectl route ls` shows.";
+    ROUTE_UNUSED = "route_unused", Warning, LocalNetwork, probe: false, "routing.md",
+        "A route selects containers of this host, which does not accept it.",
+        "Restart weaved with an `--accept-routes` that covers the prefix.";
+    ROUTER_FAULT = "router_fault", Warning, LocalNetwork, probe: false, "routing.md",
+        "This host cannot serve a route that it advertises.",
+        "Remove the cause in the message, or run `weavectl route withdraw`.";
     NETWORK_CONFLICT = "network_conflict", Error, AddressConflict, probe: false, "networks.md",
         "Hosts disagree about the subnet of a network.",
         "Remove the network on all hosts of one side, and create it again.";

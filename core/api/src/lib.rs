@@ -19,6 +19,7 @@
 
 mod address_spec;
 mod addresses;
+mod advertised_route;
 mod agent;
 mod attachment;
 mod bounded;
@@ -51,6 +52,7 @@ mod problem;
 mod reasons;
 mod repair;
 mod report;
+mod reservation;
 pub mod routes;
 mod schema;
 mod security;
@@ -63,6 +65,7 @@ mod trace;
 
 pub use address_spec::*;
 pub use addresses::*;
+pub use advertised_route::*;
 pub use agent::*;
 pub use attachment::*;
 pub use connection::*;
@@ -93,6 +96,7 @@ pub use problem::*;
 pub use reasons::*;
 pub use repair::*;
 pub use report::*;
+pub use reservation::*;
 pub use routes::Route;
 pub use security::*;
 pub use spec::*;

@@ -193,6 +193,24 @@ routes! {
     FORGET_NETWORK: POST "/v1/networks/forget", NetworkRef => ();
     /// Starts the initial allocation among the peers, and returns when it is complete
     PRIME: POST "/v1/ipam/prime", () => IpamStatus;
+    /// Lists the reserved addresses of the network
+    RESERVATIONS: GET "/v1/reservations", () => Vec<crate::Reservation>;
+    /// Reserves an address under a name, unless the name has it already
+    CREATE_RESERVATION: POST "/v1/reservations/create", crate::ReservationRequest => crate::Reservation;
+    /// Ends a reservation that no container of a reachable host has
+    RELEASE_RESERVATION: POST "/v1/reservations/release", crate::ReservationRef => ();
+    /// Lists the host-side interfaces of the containers here that have lost a reserved address
+    MUTED_INTERFACES: GET "/v1/reservations/muted", () => Vec<model::IfName>;
+    /// Replaces the descriptions of the pods on this node
+    DESCRIBE_PODS: POST "/v1/agents/pods", Vec<crate::PodDescription> => ();
+    /// Lists the routes that hosts advertise
+    ADVERTISED_ROUTES: GET "/v1/advertised-routes", () => Vec<crate::ListedRoute>;
+    /// Makes this host a router for a prefix
+    ADVERTISE_ROUTE: POST "/v1/advertised-routes/advertise", crate::AdvertiseRequest => ();
+    /// Hands over and ends this host's route with the same prefix and selector
+    WITHDRAW_ROUTE: POST "/v1/advertised-routes/withdraw", crate::RouteSpec => ();
+    /// Returns the advertised route that a container takes to an address
+    ROUTE_VERDICT: GET "/v1/advertised-routes/verdict", crate::RouteQuery => crate::RouteVerdict;
     /// Removes permanently lost peers and reassigns their addresses
     REMOVE_PEERS: POST "/v1/peers/remove", RemovePeersRequest => Vec<RemovedPeer>;
     /// Refuses the key of a peer on every host, or accepts it again

@@ -223,6 +223,28 @@ impl Config {
             .any(|text| !text.contains('/'))
     }
 
+    /// Replaces each requested `name:NAME` with its address; asks for the reservations only if there is one
+    pub fn resolve_reservations(
+        &mut self,
+        variables: Variables<'_>,
+        list: impl FnOnce() -> Result<Vec<api::Reservation>, Failure>,
+    ) -> Result<(), Failure> {
+        let requested = self.requested_addresses(variables);
+        if requested
+            .iter()
+            .any(|text| api::named_reservation(text).is_some())
+        {
+            let reservations = list()?;
+            let resolved = requested
+                .iter()
+                .map(|text| api::with_reserved_address(text, &reservations));
+            self.runtime_config.ips = resolved
+                .collect::<Result<_, _>>()
+                .map_err(|error| invalid("a requested address", error))?;
+        }
+        Ok(())
+    }
+
     /// Returns the subnet from which weaved allocates for this network, unless that is its default subnet
     pub fn subnet(&self) -> Option<Ipv4Network> {
         self.own_ipam().ok()?.subnet

@@ -87,7 +87,10 @@ fn fault_of(
         ));
     }
     // A user may have added or removed names individually.
-    if let Some(name) = container.dns_name.as_ref().filter(|_name| record.names.is_none())
+    if let Some(name) = container
+        .dns_name
+        .as_ref()
+        .filter(|_name| record.names.is_none() && !record.is_muted)
         && (record.name.as_ref() != Some(name) || effects.lacks_name(address))
     {
         return Some(format!("lacks its DNS name {name}"));

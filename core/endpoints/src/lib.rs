@@ -12,6 +12,7 @@
 
 pub mod comparison;
 mod fence;
+pub mod floating;
 mod ipv6;
 mod labels;
 pub mod life_cycle;

@@ -11,6 +11,7 @@
 //!      │  └─── Remove, Lost ───┴────────────────┘    │        the addresses are held for a return
 //!      └────── Leave ────────────────────────────────┘        the addresses are free at once
 //! ```
+//! An endpoint that loses a reserved address is `Muted`. It ends like any other, and only a new claim revives it.
 
 use crate::Record;
 
@@ -23,6 +24,8 @@ pub enum Phase {
     Waiting,
     /// Its interface is in its container
     Attached,
+    /// Another endpoint has taken its reserved address, so it passes no frame and has no name
+    Muted,
 }
 
 /// A request of a client, or a finding in the kernel
@@ -86,6 +89,9 @@ pub enum Refusal {
     /// The endpoint is attached in the requested namespace
     #[error("has the interface already")]
     Exists,
+    /// The endpoint is muted
+    #[error("has lost its reserved address; see weavectl ipam reservations")]
+    Muted,
 }
 
 impl Phase {
@@ -93,6 +99,7 @@ impl Phase {
     pub const fn of(record: Option<&Record>) -> Self {
         match record {
             None => Self::Absent,
+            Some(Record { is_muted: true, .. }) => Self::Muted,
             Some(Record { netns: None, .. }) => Self::Waiting,
             Some(Record { netns: Some(_), .. }) => Self::Attached,
         }
@@ -100,9 +107,17 @@ impl Phase {
 
     /// Returns the effect of an event
     pub const fn handle(self, event: Event) -> Result<Transition, Refusal> {
-        use Phase::{Absent, Attached, Waiting};
+        use Phase::{Absent, Attached, Muted, Waiting};
 
         Ok(match (self, event) {
+            (Muted, Event::Join) => return Err(Refusal::Muted),
+            (Muted, Event::Detach | Event::Withdraw) => to(Muted),
+            // A new interface would announce the address.
+            (Muted, Event::Lost { .. }) => to(Absent).after(Ending::Hold),
+            (Muted, Event::Attach | Event::Add { .. } | Event::Create | Event::Leave | Event::Remove) => {
+                return Attached.handle(event);
+            }
+
             (Absent | Waiting | Attached, Event::Attach) => to(Attached),
             // A runtime repeats this request, also if it has missed the end of the container's last run.
             (Absent | Waiting | Attached, Event::Create) => to(Waiting),

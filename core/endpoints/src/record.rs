@@ -108,6 +108,15 @@ pub struct Record {
     /// Device that limits the frames of the container, as it was last seen
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub redirect: Option<IfName>,
+    /// The addresses that it has from reservations, and not from the allocation
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub reserved: Vec<Ipv4Addr>,
+    /// It has lost one of these, so its end on the host is down
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_muted: bool,
+    /// Labels of a pod, which only a host that accepts routes keeps
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pod_labels: Option<api::Labels>,
     /// None until this run has seen the interface in its container
     #[serde(skip)]
     pub location: Option<Location>,
@@ -217,6 +226,9 @@ impl Record {
             hairpin: false,
             bucket: None,
             redirect: None,
+            reserved: Vec::new(),
+            is_muted: false,
+            pod_labels: None,
             location: None,
             id,
         }

@@ -33,6 +33,11 @@ impl Records {
         self.all.values().map(Arc::as_ref)
     }
 
+    /// Returns the records of the endpoints that are not muted
+    pub fn active(&self) -> impl Iterator<Item = &Record> + Clone {
+        self.iter().filter(|record| !record.is_muted)
+    }
+
     /// Returns the addresses of all endpoints
     pub fn addresses(&self) -> Vec<IpNetwork> {
         self.iter()

@@ -137,6 +137,10 @@ pub struct WeavedOptions {
     /// can end with *
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     pub policy_exempt: Vec<String>,
+    /// Prefixes within which the containers of this host use advertised routes [default: none]
+    #[arg(long, value_name = "CIDR,...", value_delimiter = ',')]
+    #[arg(value_parser = |text: &str| api::parse_cidr(text.trim()))]
+    pub accept_routes: Vec<ipnetwork::IpNetwork>,
     /// Address and port for the metric of Weave Net's policy controller, such as 0.0.0.0:6781 [default: none]
     #[arg(long, value_name = "ADDRESS:PORT", value_parser = with_port)]
     pub policy_metrics_address: Option<SocketAddr>,
@@ -170,6 +174,9 @@ pub struct WeavedOptions {
     #[arg(long, value_name = "DURATION", default_value = "5m",
         value_parser = zero_or_between(Period::from_secs(1), HOUR))]
     pub stop_grace: Period,
+    /// Send ARP only to the holder of an address, and multicast only to members; off floods both to all containers
+    #[arg(long, value_name = "STATE", value_enum, default_value_t = OnOff::On)]
+    pub steering: OnOff,
     /// Address and port for Prometheus, such as 127.0.0.1:6782: metrics at /metrics, health at /healthz
     /// [default: none]
     #[arg(long, value_name = "ADDRESS:PORT", env = "WEAVE_METRICS_ADDR", value_parser = with_port)]

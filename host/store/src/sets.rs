@@ -24,7 +24,9 @@ impl Store {
     /// Sets and removes entries of a map, in one transaction
     pub fn put_entries<T: Serialize>(&self, slot: Slot, entries: &[(String, Option<T>)]) -> Written {
         let change = |(name, value): &(String, Option<T>)| {
-            let value = value.as_ref().map(serde_json::to_vec).transpose()?;
+            let mut value = value.as_ref().map(serde_json::to_vec).transpose()?;
+            // The value stays in memory, and its buffer has grown by doubling.
+            value.iter_mut().for_each(Vec::shrink_to_fit);
             Ok((Key::Value(format!("{}/{name}", slot.name())), value.map(bytes)))
         };
         match entries

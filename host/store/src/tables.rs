@@ -102,6 +102,8 @@ impl Slot {
     pub const KNOWS_LABEL_WRITERS: Self = Self("knows-label-writers");
     /// `bool`: weave-docker has reported its health, and is expected to do so again
     pub const DOCKER_AGENT: Self = Self("docker-agent");
+    /// `bool`: weave-kube has described the pods of this node, and is expected to do so again
+    pub const DESCRIBED_PODS: Self = Self("described-pods");
     /// `Restored`: the file is a restored backup, and no other host has been met since
     pub const RESTORED: Self = Self("restored");
     /// `Origin`: time of the last transaction, and the file that it was written to

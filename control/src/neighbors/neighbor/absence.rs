@@ -1,7 +1,7 @@
 //! A neighbor without a connection, whose path stays in use for as long as something proves it.
 
 use std::collections::VecDeque;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use overlay::{Health, Inputs};
 
@@ -85,6 +85,12 @@ impl Neighbor {
         }
     }
 
+    /// Slows heartbeats and echoes down, so that the delays of this host do not pass for an absence of the neighbor
+    pub(in crate::neighbors) fn set_pace(&mut self, pace: Duration) {
+        self.probes.set_pace(pace);
+        self.echoes.pace = pace;
+    }
+
     /// Sends echoes to the neighbor's kernel
     pub(super) fn poll_echoes(&mut self, outputs: &mut VecDeque<Output>, now: Instant) {
         let is_held = self.held_since.is_some() || self.release.is_some();
@@ -134,7 +140,7 @@ impl Neighbor {
         let traffic = api::Traffic::from(&self.session.traffic);
         self.last_path
             .observe(&self.probes, traffic.received_packets, now);
-        let is_there = self.is_connected() || self.last_path.is_overloaded(now);
+        let is_there = self.is_connected() && !self.detour.has_standby || self.last_path.is_overloaded(now);
         self.last_path.update(
             self.chooser.choice(),
             &self.probes,

@@ -29,6 +29,8 @@ pub enum Item {
     Policies(PolicyRules),
     /// The name servers that only weaved's sockets in the namespace can provide
     NameServers(Vec<NameServer>),
+    /// The rules and tables that lead to advertised routes
+    Routing(super::Routing),
 }
 
 /// A device in a namespace
@@ -86,7 +88,7 @@ impl Item {
     /// Returns true if writing this item leaves nothing of the other one to remove
     pub fn replaces(&self, other: &Self) -> bool {
         match self {
-            Self::Fences(_) | Self::Policies(_) | Self::NameServers(_) => {
+            Self::Fences(_) | Self::Policies(_) | Self::NameServers(_) | Self::Routing(_) => {
                 discriminant(self) == discriminant(other)
             }
             Self::Address(..) | Self::Route(..) | Self::Ipv6Multicast(_) | Self::OwnArpOnly(_) => {
@@ -101,7 +103,7 @@ impl Item {
             Self::Address(..) => Change::AddressRemoved,
             Self::Route(..) | Self::Ipv6Multicast(_) => Change::RouteDeleted,
             Self::OwnArpOnly(_) => Change::Sysctl,
-            Self::Fences(_) | Self::Policies(_) | Self::NameServers(_) => Change::Rules,
+            Self::Fences(_) | Self::Policies(_) | Self::NameServers(_) | Self::Routing(_) => Change::Rules,
         };
         !owner::stays(change, Usage::default())
     }
@@ -113,6 +115,7 @@ impl Item {
                 catalog::INTERFACE_SETTING
             }
             Self::Fences(_) => catalog::NETWORK_RULES,
+            Self::Routing(_) => catalog::INTERFACE_SETTING,
             Self::Policies(_) => catalog::POLICY_IN_CONTAINER,
             Self::NameServers(_) => catalog::DNS_IN_CONTAINER,
         }
@@ -126,6 +129,7 @@ impl std::fmt::Display for Item {
             Self::Route(_device, route) => write!(f, "the route to {}", route.destination),
             Self::Ipv6Multicast(_device) => f.write_str("the route for IPv6 multicast"),
             Self::OwnArpOnly(device) => write!(f, "the ARP settings of {}", device.name),
+            Self::Routing(_) => f.write_str("the rules for advertised routes"),
             Self::Fences(_) => f.write_str("the rules that keep other networks out"),
             Self::Policies(_) => f.write_str("the rules of policies for its other interfaces"),
             Self::NameServers(_) => f.write_str("the rules that lead to its name server"),

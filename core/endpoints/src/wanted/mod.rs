@@ -7,8 +7,9 @@
 //! ```
 
 mod item;
+mod routing;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use api::{InterfaceRoute, ipv4_addresses};
@@ -17,6 +18,7 @@ use model::{IfName, Ipv6Prefix, Mac};
 use policy::Rulebook;
 
 pub use self::item::{Device, Fences, Item, NameServer, PolicyRules};
+pub use self::routing::{Routing, RoutingRule, RoutingTarget};
 use crate::{ClosedNetworks, Record, Widening};
 
 /// All that the wanted state depends on, beside the records
@@ -37,6 +39,12 @@ pub struct View {
     pub host_mac: Option<Mac>,
     /// The DNS server runs
     pub serves_dns: bool,
+    /// The reservations and advertised routes
+    pub floating: Arc<crate::floating::Floating>,
+    /// The ids of the routes whose prefix this host reaches by itself
+    pub direct_routes: BTreeSet<String>,
+    /// The addresses of this host's other devices that a route covers, each with the length of its subnet
+    pub host_networks: BTreeSet<IpNetwork>,
 }
 
 impl View {
@@ -76,6 +84,7 @@ impl View {
         items.extend(self.fences(interfaces).map(Item::Fences));
         items.extend(self.policy_rules(interfaces).map(Item::Policies));
         items.extend(self.name_servers(interfaces).map(Item::NameServers));
+        items.extend(self.routing(interfaces).map(Item::Routing));
         items
     }
 
@@ -89,7 +98,8 @@ impl View {
             .host_addresses()
             .into_iter()
             .map(|address| Item::Address(device(), address));
-        let routes = self.widening_routes(&self.exposed, self.prefix);
+        let to_clients = self.subnets_of_clients().into_iter().map(on_link);
+        let routes = self.widening_routes(&self.exposed, self.prefix).chain(to_clients);
         addresses
             .chain(routes.map(|route| Item::Route(device(), route)))
             .collect()
@@ -111,14 +121,7 @@ impl View {
             .iter()
             .find_map(|address| self.widening.route(&[*address]));
         let derived = prefix.map(|prefix| prefix.derive(&of_any)).unwrap_or_default();
-        wider
-            .into_iter()
-            .chain(derived)
-            .map(|destination| InterfaceRoute {
-                destination,
-                gateway: None,
-                metric: 0,
-            })
+        wider.into_iter().chain(derived).map(on_link)
     }
 
     fn fences(&self, interfaces: &[&Record]) -> Option<Fences> {
@@ -188,5 +191,13 @@ impl Device {
             name: record.container_if.clone(),
             port: record.location.as_ref().map(|location| location.host_index),
         }
+    }
+}
+
+const fn on_link(destination: IpNetwork) -> InterfaceRoute {
+    InterfaceRoute {
+        destination,
+        gateway: None,
+        metric: 0,
     }
 }

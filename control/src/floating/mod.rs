@@ -1,0 +1,196 @@
+//! Addresses that move between hosts: the reservations of workloads, and the next hops of advertised routes.
+//!
+//! ```text
+//!  claims of containers ──► reservations ──┐
+//!                                          ├─► ledger ◄──► table ──► snapshot for the daemon
+//!  offers of routers ─────► election ──────┘
+//! ```
+
+mod election;
+mod ledger;
+mod offers;
+mod presence;
+mod reservations;
+mod routes;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use endpoints::floating::{Floating, Reserved};
+use ipnetwork::{IpNetwork, Ipv4Network};
+use replica::table::Table;
+
+use self::ledger::Ledger;
+pub(crate) use self::ledger::Reservations;
+use self::offers::Offers;
+pub(crate) use self::offers::{Receipts, RouteOffers, Selections};
+use self::presence::Presence;
+pub use self::routes::{RouterReport, Uplink};
+use crate::{Command, ControlConfig, ControlPlane};
+
+/// Delays of repeated announcements: one may be lost, or come before the paths to a returning host
+const REPETITIONS: [Duration; 3] = [
+    Duration::from_millis(300),
+    Duration::from_secs(1),
+    Duration::from_secs(3),
+];
+
+#[derive(Debug)]
+pub(crate) struct FloatingState {
+    ledger: Ledger,
+    offers: Offers,
+    presence: Presence,
+    accepted: Vec<IpNetwork>,
+    /// The next hops that this host has taken from a router that it reaches
+    handed_over: BTreeSet<Ipv4Addr>,
+    planned_announcements: BTreeSet<(Instant, Ipv4Addr)>,
+    announcements: BTreeMap<Ipv4Addr, u64>,
+    /// The reserved addresses, and the subnets that were given with them
+    pub(crate) avoided: BTreeSet<Ipv4Network>,
+    pub(crate) has_avoided_changed: bool,
+    pub(crate) is_outdated: bool,
+    snapshot: Arc<Floating>,
+}
+
+impl FloatingState {
+    pub(crate) fn new(config: &ControlConfig, table: &Table, now: Instant) -> Self {
+        Self {
+            ledger: Ledger::new(config.name, table),
+            offers: Offers::default(),
+            presence: Presence::new(config.restart_grace, now),
+            accepted: Vec::new(),
+            handed_over: BTreeSet::new(),
+            planned_announcements: BTreeSet::new(),
+            announcements: BTreeMap::new(),
+            avoided: BTreeSet::new(),
+            has_avoided_changed: false,
+            is_outdated: true,
+            snapshot: Arc::default(),
+        }
+    }
+
+    pub(crate) fn poll_timeout(&self) -> Option<Instant> {
+        let announcement = self.planned_announcements.first().map(|(time, _address)| *time);
+        let election = self
+            .presence
+            .poll_timeout()
+            .filter(|_time| !self.offers.routes.is_empty());
+        announcement.into_iter().chain(election).min()
+    }
+
+    /// Returns the active routers that have a standby
+    pub(crate) fn replaceable_routers(&self) -> BTreeSet<model::PeerName> {
+        let shared = self.snapshot.routes.iter().filter(|route| {
+            route
+                .listed
+                .routers
+                .iter()
+                .any(|router| router.state == api::RouterState::Standby)
+        });
+        shared
+            .filter_map(|route| Some(route.listed.active.as_ref()?.name))
+            .collect()
+    }
+
+    fn announce(&mut self, address: Ipv4Addr, now: Instant) {
+        self.planned_announcements.insert((now, address));
+        self.announce_soon(address, now);
+    }
+
+    fn announce_soon(&mut self, address: Ipv4Addr, now: Instant) {
+        self.planned_announcements
+            .extend(REPETITIONS.map(|delay| (now + delay, address)));
+    }
+
+    fn count_announcements(&mut self, now: Instant) {
+        let due = self
+            .planned_announcements
+            .extract_if(..=(now, Ipv4Addr::BROADCAST), |_due| true);
+        for (_time, address) in due {
+            *self.announcements.entry(address).or_default() += 1;
+        }
+        self.announcements
+            .retain(|address, _count| self.ledger.at(*address).is_some());
+    }
+}
+
+impl ControlPlane {
+    /// Returns the present reservations and routes
+    pub fn floating(&mut self, now: Instant) -> Arc<Floating> {
+        self.follow_floating(now);
+        Arc::clone(&self.floating.snapshot)
+    }
+
+    /// Follows the table, the topology and the time; returns true if one of them has changed
+    pub(crate) fn follow_floating(&mut self, now: Instant) -> bool {
+        let has_ledger_changed = self.follow_ledger(now);
+        let state = &mut self.floating;
+        let have_offers_changed = state.offers.follow(&mut self.auxiliary.table.state);
+        let is_due = state.poll_timeout().is_some_and(|due| due <= now);
+        if !(std::mem::take(&mut state.is_outdated) || has_ledger_changed || have_offers_changed || is_due) {
+            return false;
+        }
+        if state.presence.follow(&self.topology, now) {
+            // Not at once: the news of this host may be that the holder here is the stale one.
+            for address in Vec::from_iter(state.ledger.held()) {
+                state.announce_soon(address, now);
+            }
+        }
+        if state.ledger.addresses().len() > 0 {
+            state.presence.find_vanished(&self.topology);
+        }
+        self.elect_routers(now);
+        self.follow_ledger(now);
+        self.floating.count_announcements(now);
+        let snapshot = Floating {
+            reserved: self.reserved_addresses(),
+            ..self.routes_snapshot()
+        };
+        if snapshot != *self.floating.snapshot {
+            self.floating.snapshot = Arc::new(snapshot);
+            self.neighbors
+                .set_replaceable(&self.floating.replaceable_routers());
+            self.commands
+                .push_back(Command::PublishFloating(Arc::clone(&self.floating.snapshot)));
+        }
+        true
+    }
+
+    fn follow_ledger(&mut self, now: Instant) -> bool {
+        let state = &mut self.floating;
+        let Some(contested) = state.ledger.follow(&mut self.auxiliary.table.state, self.unix_ms) else {
+            return false;
+        };
+        for address in Vec::from_iter(state.ledger.held().filter(|address| contested.contains(address))) {
+            state.announce(address, now);
+        }
+        let mut avoided = BTreeSet::new();
+        for (_name, address, _entry) in state.ledger.all() {
+            avoided.insert(address.ip().into());
+            avoided.extend(Ipv4Network::new(address.network(), address.prefix()));
+        }
+        state.has_avoided_changed |= std::mem::replace(&mut state.avoided, avoided) != state.avoided;
+        let published = state.ledger.published().map(|(_name, address)| address);
+        self.auxiliary.networks.state.set_reserved(published.collect());
+        self.steering.is_outdated = true;
+        true
+    }
+
+    fn reserved_addresses(&self) -> BTreeMap<Ipv4Addr, Reserved> {
+        let state = &self.floating;
+        let describe = |address| {
+            let (name, entry) = state.ledger.at(address)?;
+            let reserved = Reserved {
+                name: name.clone(),
+                mac: ledger::mac_of(address),
+                is_here: entry.host == self.config.name,
+                claimant: state.ledger.claimant(address).cloned(),
+                announcement: state.announcements.get(&address).copied().unwrap_or_default(),
+            };
+            Some((address, reserved))
+        };
+        state.ledger.addresses().filter_map(describe).collect()
+    }
+}

@@ -1,0 +1,342 @@
+//! Reservations and the election of routers, on whole control planes.
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::time::{Duration, Instant};
+
+use api::{AdvertiseRequest, ErrorKind, RouteSpec};
+use gossip::Departure;
+use model::ContainerId;
+use rand::rngs::StdRng;
+use rand::{RngExt as _, SeedableRng as _};
+
+use super::addresses::{request, restart};
+use super::ms;
+use crate::floating::Reservations;
+use crate::sim::{Setup, Wire, World};
+use crate::{ControlPlane, IpamRequest, RequestId, RouterReport, Uplink};
+
+const HOSTS: usize = 4;
+const MINUTE: Duration = Duration::from_secs(60);
+const ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 32, 0, 200);
+
+#[test]
+fn connected_hosts_have_one_holder_and_one_router_after_any_history() {
+    sim::for_each_seed(24, &[], |seed| {
+        let mut rng = StdRng::seed_from_u64(seed);
+        let mut world = with_reservation();
+        (0..3).for_each(|host| advertise(&mut world, host, rng.random_range(0..2)));
+        for _step in 0..40 {
+            take_any_step(&mut world, &mut rng);
+            world.run(ms(1 << rng.random_range(0..15)));
+        }
+        world.heal();
+        world.run(3 * MINUTE);
+
+        let holders = holders(&mut world);
+        assert!(holders.len() <= 1, "{holders:?}");
+        for host in &world.hosts {
+            let seen = host
+                .plane()
+                .reservation("db")
+                .and_then(|seen| seen.holder.map(|_holder| seen.host.name));
+            assert_eq!(seen, holders.first().map(|holder| world.hosts[*holder].name()));
+        }
+        assert_eq!(routers(&mut world).len(), 1);
+    });
+}
+
+#[test]
+fn a_holder_stays_while_its_kernel_forwards_and_loses_after_its_absence() {
+    let mut world = with_reservation();
+    claim(&mut world, 0);
+    world.run(ms(100));
+    world.stop(0, Departure::Restart);
+    world.run(MINUTE);
+    let refusal = world.hosts[1]
+        .plane()
+        .check_claim(ADDRESS, &container(), world.now())
+        .unwrap_err();
+    assert_eq!(refusal.kind, ErrorKind::Conflict);
+
+    isolate(&mut world, 0);
+    world.boot(0);
+    world.run(MINUTE);
+    claim(&mut world, 1);
+    // A restart policy must not outbid the replacement.
+    for _restart in 0..3 {
+        end(&mut world, 0);
+        claim(&mut world, 0);
+    }
+    assert_eq!(holders(&mut world), [0, 1]);
+    world.heal();
+    world.run(3 * MINUTE);
+    assert_eq!(holders(&mut world), [1]);
+}
+
+#[test]
+fn a_host_that_has_just_started_takes_nothing_from_one_that_it_has_not_met() {
+    let mut world = with_reservation();
+    claim(&mut world, 0);
+    world.run(ms(100));
+    world.unplug(1);
+    isolate(&mut world, 1);
+    world.boot(1);
+    world.run(MINUTE / 2);
+
+    claim(&mut world, 1);
+
+    assert_eq!(holders(&mut world), [0]);
+}
+
+#[test]
+fn a_second_creation_of_a_name_does_not_displace_the_first_one() {
+    for is_held in [true, false] {
+        let mut world = with_reservation();
+        isolate(&mut world, 3);
+        world.run(MINUTE);
+        let [first, second] = [1, 2].map(|last| Ipv4Addr::new(10, 32, 0, 200 + last));
+        reserve(&mut world, 0, "web", first).unwrap();
+        if is_held {
+            act(&mut world, 0, |plane, now| {
+                plane.claim_reserved(RequestId(7), container(), first.into(), now);
+                plane.name_holding_pod(first, "shop/web".to_owned());
+            });
+        }
+        world.run(MINUTE);
+        reserve(&mut world, 3, "web", second).unwrap();
+
+        world.heal();
+        world.run(3 * MINUTE);
+
+        for host in &world.hosts {
+            let seen = host.plane().reservation("web").unwrap();
+            assert_eq!(seen.address.ip(), first);
+            assert_eq!(seen.holder.as_deref(), is_held.then_some("shop/web"));
+        }
+    }
+}
+
+#[test]
+fn a_host_that_starts_alone_waits_before_it_creates_a_reservation() {
+    let mut world = with_reservation();
+    world.unplug(1);
+    isolate(&mut world, 1);
+    world.hosts[1].keeps_allocation = true;
+    world.boot(1);
+    let knows = |world: &World| world.hosts[1].plane().check_reservations_known(world.now());
+
+    world.run(MINUTE / 2);
+    assert_eq!(knows(&world).unwrap_err().kind, ErrorKind::NotReady);
+    world.run(MINUTE);
+    assert_eq!(knows(&world), Ok(()));
+}
+
+#[test]
+fn a_full_host_still_holds_and_routes_and_gets_room_by_a_release() {
+    let mut world = with_reservation();
+    let name = |number: u32| format!("{}{number}", "n".repeat(300));
+    let add = |world: &mut World, number| {
+        reserve(world, 0, &name(number), (ADDRESS.to_bits() + 100 + number).into())
+    };
+    let count = (0..1000)
+        .find(|number| add(&mut world, *number).is_err())
+        .unwrap();
+
+    claim(&mut world, 0);
+    advertise(&mut world, 0, 0);
+    assert_eq!([holders(&mut world), routers(&mut world)], [[0], [0]]);
+
+    for number in 0..100 {
+        act(&mut world, 0, |plane, now| {
+            plane.release_reservation(&name(number), now)
+        })
+        .unwrap();
+    }
+    for number in count..count + 95 {
+        add(&mut world, number).unwrap();
+    }
+}
+
+#[test]
+fn a_reservation_outlives_its_author_in_one_copy() {
+    let mut world = with_reservation();
+    world.unplug(0);
+    world.run(MINUTE);
+
+    let gone = world.hosts[0].name().to_string();
+    request(&mut world, 1, IpamRequest::RemovePeer(gone));
+    world.run(MINUTE);
+
+    for host in &world.hosts[1..] {
+        let authors = Vec::from_iter(
+            host.plane()
+                .auxiliary
+                .table
+                .state
+                .entries::<Reservations>()
+                .map(|(author, ..)| author),
+        );
+        assert!(
+            authors.len() == 1 && authors[0] != world.hosts[0].name(),
+            "{authors:?}"
+        );
+    }
+}
+
+#[test]
+fn a_stopped_host_does_not_keep_a_dead_one_in_its_roles() {
+    let mut world = with_reservation();
+    claim(&mut world, 0);
+    advertise(&mut world, 0, 0);
+    advertise(&mut world, 1, 0);
+    world.run(MINUTE);
+    world.stop(3, Departure::Restart);
+    world.run(ms(10_000));
+
+    world.unplug(0);
+    world.run(ms(10_000));
+
+    assert_eq!(
+        world.hosts[2]
+            .plane()
+            .check_claim(ADDRESS, &container(), world.now()),
+        Ok(())
+    );
+    assert!(act(&mut world, 1, ControlPlane::floating).routes[0].is_held);
+}
+
+#[test]
+fn a_returning_router_takes_over_only_with_a_higher_priority() {
+    for (priority, last) in [(0, 1), (1, 0)] {
+        let mut world = with_reservation();
+        advertise(&mut world, 0, priority);
+        advertise(&mut world, 1, 0);
+        world.run(MINUTE);
+        assert_eq!(routers(&mut world), [0]);
+
+        isolate(&mut world, 0);
+        world.run(ms(2900));
+        assert!(routers(&mut world).contains(&1));
+
+        world.run(MINUTE);
+        world.heal();
+        world.run(3 * MINUTE);
+        assert_eq!(routers(&mut world), [last]);
+    }
+}
+
+fn take_any_step(world: &mut World, rng: &mut StdRng) {
+    let host = rng.random_range(0..HOSTS);
+    match rng.random_range(0..12) {
+        0 | 1 => isolate(world, host),
+        2 => world.cut(host, (host + 1) % HOSTS, Wire::All),
+        3 => world.heal(),
+        4 => {
+            world.kill(host);
+            world.boot(host);
+        }
+        5 => end(world, host),
+        6 => drop(act(world, host, |plane, now| {
+            plane.release_reservation("db", now)
+        })),
+        7 => drop(reserve(world, host, "db", ADDRESS)),
+        _other => claim(world, host),
+    }
+}
+
+fn with_reservation() -> World {
+    let mut world = World::new([Setup::USUAL; HOSTS]);
+    for host in 0..HOSTS {
+        restart(&mut world, host, Some("10.32.0.0/16"));
+        (0..host).for_each(|earlier| world.connect(host, earlier));
+    }
+    world.run(MINUTE);
+    for host in 0..HOSTS {
+        request(
+            &mut world,
+            host,
+            IpamRequest::Allocate {
+                container: "other".parse().unwrap(),
+                subnet: None,
+            },
+        );
+    }
+    reserve(&mut world, 0, "db", ADDRESS).unwrap();
+    world.run(ms(1000));
+    world
+}
+
+fn act<T>(world: &mut World, host: usize, action: impl FnOnce(&mut ControlPlane, Instant) -> T) -> T {
+    let now = world.now();
+    let outcome = action(world.hosts[host].plane.as_mut().unwrap(), now);
+    world.execute_commands(host);
+    outcome
+}
+
+fn reserve(world: &mut World, host: usize, name: &str, address: Ipv4Addr) -> Result<(), api::ApiError> {
+    act(world, host, |plane, now| {
+        plane.reserve(name, address.into(), None, now)
+    })
+}
+
+fn container() -> ContainerId {
+    "db".parse().unwrap()
+}
+
+fn claim(world: &mut World, host: usize) {
+    act(world, host, |plane, now| {
+        plane.claim_reserved(RequestId(7), container(), ADDRESS.into(), now)
+    });
+}
+
+fn end(world: &mut World, host: usize) {
+    act(world, host, |plane, _now| {
+        plane.vacate_reserved(&container(), None)
+    });
+}
+
+fn isolate(world: &mut World, host: usize) {
+    (1..HOSTS).for_each(|distance| world.cut(host, (host + distance) % HOSTS, Wire::All));
+}
+
+fn advertise(world: &mut World, host: usize, priority: u16) {
+    let mut spec = RouteSpec::new("198.51.100.0/24".parse().unwrap());
+    spec.priority = priority;
+    let spare = Ipv4Addr::new(10, 32, 9, host.try_into().unwrap());
+    act(world, host, |plane, now| {
+        let uplink = Uplink {
+            device: "eth1".parse().unwrap(),
+            floats: false,
+            address: spare,
+            spare,
+        };
+        plane.advertise(AdvertiseRequest::new(spec), uplink).unwrap();
+        let faults = [(plane.floating(now).routes[0].id.clone(), None)].into();
+        plane
+            .report_router(RouterReport {
+                faults,
+                serials: Some(BTreeMap::new()),
+                ..RouterReport::default()
+            })
+            .unwrap();
+    });
+    world.run(ms(100));
+}
+
+fn holders(world: &mut World) -> Vec<usize> {
+    let holds = |host: &usize| {
+        let floating = act(world, *host, ControlPlane::floating);
+        floating
+            .reserved
+            .get(&ADDRESS)
+            .is_some_and(|reserved| reserved.is_here && reserved.claimant.is_some())
+    };
+    (0..HOSTS).filter(holds).collect()
+}
+
+fn routers(world: &mut World) -> Vec<usize> {
+    (0..HOSTS)
+        .filter(|host| act(world, *host, ControlPlane::floating).routes[0].is_held)
+        .collect()
+}
