@@ -17,9 +17,11 @@ mod namespaces;
 mod policies;
 mod process;
 mod reconcile;
+mod routers;
 mod routes;
 mod start;
 mod status;
+mod steering;
 mod watchers;
 
 use std::process::ExitCode;
@@ -84,9 +86,11 @@ async fn run(args: WeavedArgs) -> anyhow::Result<()> {
         () = signals.wait_for_end(reload) => shutdown.request(Ending::Signal),
     }
     let control = app.control.clone();
+    let routers = app.routers.clone();
     // A reset opens the state again.
     drop(app);
     service::stop(async {
+        routers.hand_over(None).await;
         if shutdown.ending() != Ending::Reset {
             control.prepare_stop().await;
         }

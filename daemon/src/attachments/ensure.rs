@@ -1,9 +1,11 @@
 //! The one path from the description of an interface to its devices: for an attach, a runtime and a repair.
 
+use std::sync::atomic::Ordering;
+
 use api::{ApiError, RepairKind};
 use ipnetwork::IpNetwork;
 use link::{Attach, AttachError, History, NetnsRef, PendingPair, PendingPairError, Route, Step, Warning};
-use model::Mac;
+use model::{Mac, MacBlock};
 use service::repairs::Repairs;
 
 use super::interface::stored_route;
@@ -74,10 +76,12 @@ impl InterfaceSpec {
 
 /// Has the switch forward for an interface before its first frame; otherwise that frame does it
 pub(super) async fn set_endpoint(datapath: &dataplane::Datapath, record: &Record) {
-    if let Err(error) = datapath
-        .set_endpoint(&record.host_if, record.workload_mac())
-        .await
-    {
+    let station = if record.is_muted {
+        Mac::ZERO
+    } else {
+        record.workload_mac()
+    };
+    if let Err(error) = datapath.set_endpoint(&record.host_if, station).await {
         log::warn!("container {} has no flows yet: {}", record.id, error.message);
     }
 }
@@ -116,6 +120,7 @@ impl Attachments {
                 mtu: inner.mtu,
                 container_mtu: self.container_mtu(record),
                 master: inner.datapath.master(),
+                mac: self.new_mac(record),
             };
             let created = pair.create(links).await?;
             for warning in &created.warnings {
@@ -157,7 +162,9 @@ impl Attachments {
             record.locate(plan.netns(), host.index);
             return Ok(Change::None);
         }
-        let plan = plan.without_announcement();
+        let plan = plan
+            .without_announcement()
+            .with_default_mac(|| self.new_mac(record));
         let attached = Box::new(plan.apply(links).await?);
         // A runtime may choose the MAC address until the interface has joined.
         match attached.created || record.location.is_none() {
@@ -212,6 +219,30 @@ impl Attachments {
             hairpin: record.hairpin,
             moved_in: false,
         })
+    }
+
+    /// Returns a free address of this host's block; they come in turn, so parallel starts never get the same one
+    fn new_mac(&self, record: &Record) -> Option<Mac> {
+        let floating = self.0.namespaces.floating();
+        if let Some(reserved) = record
+            .reserved
+            .iter()
+            .find_map(|address| floating.reserved.get(address))
+        {
+            return Some(reserved.mac);
+        }
+        let block = self.0.datapath.mac_block();
+        let records = self.records();
+        let hosts = self.0.hosts.borrow();
+        let is_free = |mac: &Mac| {
+            !hosts.moved_macs.contains(mac)
+                && records
+                    .iter()
+                    .all(|record| record.mac != *mac && record.given_mac != Some(*mac))
+        };
+        (0..MacBlock::CAPACITY)
+            .map(|_attempt| block.address(self.0.next_mac.fetch_add(1, Ordering::Relaxed)))
+            .find(is_free)
     }
 
     /// Returns the MTU for a new interface on a network, if that has a usable one of its own

@@ -64,6 +64,7 @@ impl Attachments {
             ..Record::new(id.clone())
         };
         record.derive_ipv6(self.0.dual_stack.prefix());
+        record.pod_labels = self.pod_labels(&record);
         self.relabel(&mut record, &self.take_ahead(&id.container));
         let mut spec = InterfaceSpec::of(&record);
         spec.mac = request.mac;

@@ -20,11 +20,12 @@ mod labels;
 mod locks;
 mod naming;
 mod nested_subnets;
+mod pod_descriptions;
 mod podman_names;
 mod pods;
 mod record;
 mod repair;
-mod stale_connections;
+mod reservations;
 #[cfg(test)]
 mod tests;
 mod transitions;
@@ -32,6 +33,7 @@ mod unrecorded;
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
+use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -47,6 +49,7 @@ use futures_util::future::BoxFuture;
 use ipnetwork::IpNetwork;
 use link::{Detach, DetachStep, Links, NetnsRef};
 use model::ContainerId;
+use overlay::steering::HostDirectory;
 use store::{Store, Written};
 use tokio::sync::{Semaphore, watch};
 
@@ -58,14 +61,15 @@ use self::error::{detach_error, done_but, netns_error, store_error};
 pub(crate) use self::inherited_labels::inherit_labels;
 use self::kept_labels::KeptLabels;
 use self::locks::{Guard, Key, Locks};
+pub(crate) use self::pod_descriptions::POD_INTERFACE;
 pub(crate) use self::podman_names::PODMAN_PREFIX;
 pub(crate) use self::repair::Scope;
-use self::stale_connections::StaleConnections;
 use self::transitions::not_attached;
 pub(crate) use self::unrecorded::{correct_records, is_assigned};
 use crate::addresses::address_pool::refuse_routed;
 use crate::driver::control_client::ControlClient;
 use crate::dual_stack::DualStack;
+use crate::namespaces::stale_connections::StaleConnections;
 use crate::namespaces::{Cause, Depth, Failure, Namespaces};
 
 /// Number of interfaces that are set up at once; each takes a thread and some descriptors
@@ -90,12 +94,18 @@ struct Inner {
     records: watch::Sender<Arc<Records>>,
     locks: Locks,
     kernel_work: Semaphore,
+    /// Number of the next MAC address in the block of this host
+    next_mac: AtomicU32,
+    hosts: watch::Receiver<Arc<HostDirectory>>,
     /// Addresses of the containers that had ended when this run began
     kept_at_start: Vec<KeptAddress>,
     admission: Box<dyn Admission>,
     labels_ahead: Mutex<labels::Ahead>,
     kept_labels: KeptLabels,
     stale_connections: StaleConnections,
+    pods: pod_descriptions::PodDescriptions,
+    /// The last announcement that was sent for each reserved address
+    announced: Mutex<std::collections::BTreeMap<std::net::Ipv4Addr, u64>>,
 }
 
 /// The settings of all interfaces
@@ -113,6 +123,8 @@ pub(crate) struct Settings {
 pub(crate) struct Subscribers {
     pub(crate) records: watch::Sender<Arc<Records>>,
     pub(crate) admission: Box<dyn Admission>,
+    /// Tells which MAC addresses of this host are in use elsewhere
+    pub(crate) hosts: watch::Receiver<Arc<HostDirectory>>,
 }
 
 /// The rules that have to be in force before a container gets its interface
@@ -185,6 +197,8 @@ impl Attachments {
         subscribers.records.send_replace(Arc::new(records));
         namespaces.adopt_containers().await;
         Ok(Self(Arc::new(Inner {
+            pods: pod_descriptions::PodDescriptions::open(&store)?,
+            announced: Mutex::default(),
             links,
             datapath,
             store,
@@ -197,8 +211,10 @@ impl Attachments {
             records: subscribers.records,
             locks: Locks::default(),
             kernel_work: Semaphore::new(PARALLEL_SETUPS),
+            next_mac: AtomicU32::new(rand::random()),
             kept_at_start,
             admission: subscribers.admission,
+            hosts: subscribers.hosts,
             labels_ahead: Mutex::default(),
             kept_labels,
         })))
@@ -313,6 +329,8 @@ impl Attachments {
         let _addresses = inner.locks.lock(keys).await;
         refuse_taken(&self.records(), &record.id, &spec.addresses)?;
         inner.admission.started().await;
+        self.note_reserved(record)?;
+        let was_muted = std::mem::take(&mut record.is_muted);
         let change = self.ensure(record, spec, Purpose::Request).await?;
         alias::write(record, &inner.links).await;
         if let Err(error) = record::write(record, &inner.store).wait().await {
@@ -336,17 +354,25 @@ impl Attachments {
         // Before the names, so that no resolver remembers that they have no IPv6 address.
         inner.dual_stack.publish().await;
         change.announce(record, change.added()).await;
+        for (name, address) in record.all_names().into_iter().filter(|_name| was_muted) {
+            let _no_names = inner.network.add_name(name, record.id.key(), vec![address]).await;
+        }
         Ok(())
     }
 
     /// Returns once the policies and the wanted state of the container are in force for a published record
     async fn put_into_force(&self, record: &Record) -> Result<(), ApiError> {
         self.0.admission.admit(record).await?;
-        let failures = self.converge(record).await;
+        let mut failures = self.await_routes(record).await?;
+        failures.extend(self.converge(record).await);
+        // Another host may have claimed the address at the same moment.
+        if !record.is_muted {
+            self.check_holder(record)?;
+        }
         let leaves_open = |failure: &Failure| {
             // A kernel without nftables runs containers beside networks all the same; the status reports it.
             let lacks_fences = matches!(failure.item, Item::Fences(_)) && failure.cause != Cause::Unsupported;
-            lacks_fences || matches!(failure.item, Item::Policies(_))
+            lacks_fences || matches!(failure.item, Item::Policies(_) | Item::Routing(_))
         };
         let Some(failure) = failures.into_iter().find(leaves_open) else {
             return Ok(());
@@ -393,6 +419,7 @@ impl Attachments {
                 .into_iter()
                 .filter(|address| record.addresses.contains(address)),
         );
+        self.check_partial_detach(&record, &wanted)?;
         let netns = record.netns.clone().ok_or_else(|| not_attached(&id))?;
         let detach = Detach {
             netns: NetnsRef::Path(netns),
@@ -414,6 +441,9 @@ impl Attachments {
         let stays = |address: &IpNetwork| !detached.removed.contains(address);
         record.addresses.retain(stays);
         record.chosen.retain(stays);
+        record
+            .reserved
+            .retain(|reserved| detached.removed.iter().all(|removed| removed.ip() != *reserved));
         record.handed_over.retain(stays);
         let gone = detached.interface_removed || record.addresses.is_empty();
         // The change is made in any case, and no other container gets the addresses before the disk has it.
@@ -452,8 +482,12 @@ impl Attachments {
         let records = self.records();
         let container = |record: &Record| RestoredContainer {
             id: record.id.key(),
-            addresses: record.addresses.clone(),
-            names: record.all_names(),
+            addresses: reservations::allocated_addresses(record),
+            names: if record.is_muted {
+                Vec::new()
+            } else {
+                record.all_names()
+            },
         };
         records.iter().map(container).collect()
     }

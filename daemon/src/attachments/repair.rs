@@ -17,7 +17,7 @@ use super::locks::Key;
 use super::{Attachments, Record, alias, record, text};
 
 /// Time for which a check waits for the change of an interface, which may wait for other hosts or the disk
-const LOCK_TIMEOUT: Duration = Duration::from_millis(100);
+pub(super) const LOCK_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Containers to check inside
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -151,6 +151,9 @@ impl Attachments {
 
     /// Restores the interface of a container, and reports a failure as a problem; returns false after a transient error
     async fn repair(&self, record: &Record, repairs: &Repairs) -> bool {
+        if record.is_muted {
+            return self.0.links.ensure_down(&record.host_if).await.is_ok();
+        }
         let Some(record) = &self.follow_prefix(record).await else {
             return false;
         };

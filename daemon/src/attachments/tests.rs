@@ -426,6 +426,7 @@ impl Host {
             overlay_mtu: 1400,
             returns_replies: false,
             has_ipv6: false,
+            steers: true,
             awaits_policies: false,
         };
         let routes = TopologyRoutes::new(topology(), Arc::default());
@@ -448,6 +449,8 @@ impl Host {
         let dual_stack = dual_stack.unwrap();
         let repairs = Repairs::default();
         let sources = crate::namespaces::Sources {
+            floating: watch::Sender::default().subscribe(),
+            accepts_routes: false,
             records: records.subscribe(),
             prefix: dual_stack.subscribe(),
             networks: watch::Sender::default().subscribe(),
@@ -469,6 +472,7 @@ impl Host {
             Subscribers {
                 records,
                 admission: Box::new(WithoutPolicies),
+                hosts: watch::Sender::default().subscribe(),
             },
         );
         Self {

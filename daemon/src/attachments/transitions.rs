@@ -83,7 +83,9 @@ pub(super) fn not_attached(id: &InterfaceId) -> ApiError {
 fn refused(id: &InterfaceId, refusal: Refusal) -> ApiError {
     match refusal {
         Refusal::NotAttached => ApiError::new(ErrorKind::NotFound, format!("container {id} {refusal}")),
-        Refusal::NotStarted => ApiError::new(ErrorKind::Conflict, format!("container {id} {refusal}")),
+        Refusal::NotStarted | Refusal::Muted => {
+            ApiError::new(ErrorKind::Conflict, format!("container {id} {refusal}"))
+        }
         Refusal::Exists => {
             let text = format!(
                 "container {id} has the interface {} already; remove it first",

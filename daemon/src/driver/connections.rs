@@ -24,8 +24,8 @@ use tokio_util::task::TaskTracker;
 use crate::driver::control_task::Input;
 use crate::driver::dial::ShortLived;
 
-/// Maximum number of messages in the queue to one peer; a full table of a large mesh has a few hundred
-const WRITE_QUEUE: usize = 1024;
+/// Maximum number of messages in the queue to one peer; a newcomer gets several for each host of the network at once
+const WRITE_QUEUE: usize = 16 * gossip::MAX_PEERS;
 /// Maximum size of the queue to one peer: twice the largest table that peers exchange
 const WRITE_QUEUE_BYTES: usize = 32 << 20;
 /// Size up to which queued messages share one write, and so one wake-up of the peer

@@ -20,7 +20,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::credentials::network;
 use crate::driver::client_disconnect;
-use crate::driver::control_task::{Input, Read};
+use crate::driver::control_task::{Input, Visit};
 
 /// Time limit for an address; the error has the cause of the wait
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -63,11 +63,27 @@ impl ControlClient {
         &self,
         read: impl FnOnce(&ControlPlane, Instant) -> T + Send + 'static,
     ) -> Result<T, ApiError> {
+        self.visit(|plane, now| read(plane, now)).await
+    }
+
+    /// Changes the control plane, and waits until the control task has carried out the resulting commands
+    pub(crate) async fn change(
+        &self,
+        change: impl FnOnce(&mut ControlPlane, Instant) -> Result<(), ApiError> + Send + 'static,
+    ) -> Result<(), ApiError> {
+        self.visit(change).await??;
+        self.visit(|_plane, _now| ()).await
+    }
+
+    async fn visit<T: Send + 'static>(
+        &self,
+        visit: impl FnOnce(&mut ControlPlane, Instant) -> T + Send + 'static,
+    ) -> Result<T, ApiError> {
         let (reply, result) = oneshot::channel();
-        let answer = move |plane: &ControlPlane, now| {
-            let _client_gone = reply.send(read(plane, now));
+        let answer = move |plane: &mut ControlPlane, now| {
+            let _client_gone = reply.send(visit(plane, now));
         };
-        self.send(Input::Read(Read(Box::new(answer)))).await?;
+        self.send(Input::Visit(Visit(Box::new(answer)))).await?;
         result.await.map_err(|_dropped| stopping())
     }
 

@@ -26,7 +26,7 @@ use tokio::net::TcpStream;
 use tokio::sync::{mpsc, watch};
 
 pub(crate) use self::accept::accept;
-pub(crate) use self::input::{Input, Read, Reply};
+pub(crate) use self::input::{Input, Reply, Visit};
 pub(crate) use self::queues::Queues;
 use crate::credentials::admitted_tunnels;
 use crate::credentials::network::{self, Keys};
@@ -45,6 +45,13 @@ const TURN: Duration = Duration::from_millis(10);
 const STALL: Duration = Duration::from_millis(250);
 /// Maximum number of address changes that wait for the disk separately; further changes share the last wait
 const MAX_UNWRITTEN: usize = 1024;
+
+/// The replicated state that policies read
+#[derive(Debug, Clone, Default)]
+pub(crate) struct PolicyGossip {
+    pub(crate) snapshot: Arc<policy::Snapshot>,
+    pub(crate) labels: control::PublishedLabels,
+}
 
 /// The control task, ready to run
 pub(crate) struct Control {
@@ -72,12 +79,15 @@ pub(crate) struct Control {
     /// Zone of the DNS server
     pub(crate) zone: watch::Sender<Zone>,
     pub(crate) networks: watch::Sender<ClosedNetworks>,
+    pub(crate) floating: watch::Sender<Arc<endpoints::floating::Floating>>,
     /// Exposed addresses that another host owns and uses
     pub(crate) lost_addresses: watch::Sender<BTreeSet<Ipv4Addr>>,
+    /// Addresses and multicast groups of the other hosts
+    pub(crate) hosts: watch::Sender<Arc<overlay::steering::HostDirectory>>,
     /// Addresses of the neighbors that may use fastdp
     pub(crate) tunnel_ends: watch::Sender<BTreeMap<PeerName, IpAddr>>,
     /// Replicated policies
-    pub(crate) policies: watch::Sender<policy::Snapshot>,
+    pub(crate) policies: watch::Sender<PolicyGossip>,
     pub(crate) queues: Queues<Input, Event>,
     pub(crate) inputs_sender: mpsc::Sender<Input>,
     pub(crate) traffic_timer: TrafficTimer,
@@ -103,6 +113,7 @@ impl Control {
                 }
                 // Here and not below, where endless inputs would keep timers from being handled.
                 let start = Instant::now();
+                self.plane.set_backlog(self.queues.waiting_events());
                 self.plane.handle_timeout(now);
                 self.carry_out(now);
                 self.plane.timeout_took(start.elapsed());
@@ -191,7 +202,8 @@ impl Control {
                 self.replies.insert(id, reply);
                 self.plane.handle_request(id, request, now);
             }
-            Input::Read(Read(read)) => read(&self.plane, now),
+            Input::Steering(offer) => self.plane.offer_steering(&offer, now),
+            Input::Visit(Visit(visit)) => visit(&mut self.plane, now),
             Input::Answered(query, answer) => self.plane.answer(query, answer, now),
             // The request has spent its time waiting for other hosts, and has only just reached the disk.
             Input::DiskTimeout(_) if self.store.status().state == StoreState::Ok => {}
@@ -294,6 +306,10 @@ impl Control {
                     .apply(Change::SleeveFloods(forwarding.needs_floods()));
                 self.sleeve.publish(forwarding);
             }
+            Command::Steer(hosts) => {
+                self.datapath.apply(Change::Hosts(Arc::clone(&hosts)));
+                self.hosts.send_replace(hosts);
+            }
             Command::ReadFrames => self.sleeve.read_frames(),
             Command::ReconcileFlows => self.datapath.apply(Change::Reconcile),
             Command::ForgetStations(peer) => self.sleeve.forget_stations(peer),
@@ -314,7 +330,10 @@ impl Control {
                     log::debug!("too many queries of other hosts; one is not answered");
                 }
             }
-            Command::PublishPolicies(snapshot) => drop(self.policies.send_replace(snapshot)),
+            Command::PublishPolicies(snapshot) => self
+                .policies
+                .send_modify(|gossip| gossip.snapshot = Arc::new(snapshot)),
+            Command::PublishLabels(labels) => self.policies.send_modify(|gossip| gossip.labels = labels),
             Command::PublishLostAddresses(addresses) => drop(self.lost_addresses.send_replace(addresses)),
             Command::PublishClosedSubnets(subnets) => {
                 let range = self.plane.config().ipam.as_ref().map(|ipam| ipam.range);
@@ -324,6 +343,7 @@ impl Control {
                     self.networks.send_replace(networks);
                 }
             }
+            Command::PublishFloating(floating) => drop(self.floating.send_replace(floating)),
             Command::PublishZone(zone) => drop(self.zone.send_replace(zone)),
         }
     }

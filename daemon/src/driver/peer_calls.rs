@@ -23,6 +23,8 @@ pub(crate) enum Call {
     ContainersAfter { after: Option<ContainerId> },
     /// Answer once a record about policies is in force: the reason if it is not, or null
     AwaitPolicies(AwaitedRecord),
+    /// The same for a version of the section with the labels of a host
+    AwaitLabels { host: PeerName, version: u64 },
     /// List the latest frames with a forged source: list of [`api::PolicyEvent`]
     Forgeries,
     /// List your containers with the labels of these keys, and their connections
@@ -33,6 +35,8 @@ pub(crate) enum Call {
     ForgetNetwork { name: String },
     /// Describe yourself: [`api::PeerStatus`]
     Status,
+    /// [`api::RouteVerdict`]
+    Route(api::RouteQuery),
 }
 
 /// A version of a record about policies
@@ -43,6 +47,13 @@ pub(crate) struct AwaitedRecord {
 }
 
 impl Call {
+    pub(crate) fn await_record(record: &policy::Record) -> Self {
+        Self::AwaitPolicies(AwaitedRecord {
+            subject: record.subject.clone(),
+            version: record.version,
+        })
+    }
+
     pub(crate) fn encode(&self) -> Result<Vec<u8>, ApiError> {
         serde_json::to_vec(self).map_err(internal)
     }

@@ -42,6 +42,12 @@ impl Site {
                 let (links, index) = self.find(device).await?;
                 links.route_ipv6_multicast(index).await?;
             }
+            Item::Routing(wanted) => {
+                let links = self.links().await?;
+                links
+                    .set_policy_routing(super::routing::for_kernel(wanted, &links).await?)
+                    .await?;
+            }
             Item::OwnArpOnly(device) => {
                 let (links, _index) = self.find(device).await?;
                 let written = links.write_sysctls(sysctl::one_of_several(&device.name)).await?;
@@ -77,6 +83,12 @@ impl Site {
                 Ok(PRESENT.filter(|_present| has_it))
             }
             Item::Route(..) | Item::Ipv6Multicast(_) | Item::OwnArpOnly(_) => Ok(PRESENT),
+            Item::Routing(wanted) => {
+                let links = self.links().await?;
+                let is_intact =
+                    links.policy_routing().await? == super::routing::for_kernel(wanted, &links).await?;
+                Ok(PRESENT.filter(|_present| is_intact))
+            }
             Item::Fences(_) | Item::Policies(_) | Item::NameServers(_) => {
                 self.with_tables(item, redirections, |_item, tables| Ok(tables.fingerprint()?))
                     .await
@@ -95,6 +107,12 @@ impl Site {
                 if let Some(index) = links.index(&device.name).await? {
                     links.remove_route(index, kernel_route(route)).await?;
                 }
+            }
+            Item::Routing(_) => {
+                self.links()
+                    .await?
+                    .set_policy_routing(link::PolicyRouting::default())
+                    .await?
             }
             // These do no harm, and end with their device.
             Item::Ipv6Multicast(_) | Item::OwnArpOnly(_) => {}
@@ -148,9 +166,11 @@ fn tables(item: &Item, redirections: &[Redirection]) -> GuestTables {
         Item::Fences(wanted) => fences::tables(&wanted.fences, wanted.host, wanted.prefix),
         Item::Policies(wanted) => outside::tables(&wanted.rules, &wanted.spared, wanted.audits),
         Item::NameServers(_) => redirect::tables(redirections),
-        Item::Address(..) | Item::Route(..) | Item::Ipv6Multicast(_) | Item::OwnArpOnly(_) => {
-            GuestTables::default()
-        }
+        Item::Address(..)
+        | Item::Route(..)
+        | Item::Ipv6Multicast(_)
+        | Item::Routing(_)
+        | Item::OwnArpOnly(_) => GuestTables::default(),
     }
 }
 

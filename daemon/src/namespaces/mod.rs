@@ -12,13 +12,16 @@ pub(crate) mod alias_text;
 mod applied;
 mod items;
 pub(crate) mod namespace;
+mod routing;
+pub(crate) mod stale_connections;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use api::catalog::{self, Code};
 use dns_server::InsideServers;
-use endpoints::wanted::{Item, View};
+use endpoints::floating::Floating;
+use endpoints::wanted::{Item, Routing, View};
 use endpoints::{ClosedNetworks, Record, Records, Widening};
 use futures_util::{StreamExt as _, stream};
 use ipnetwork::IpNetwork;
@@ -55,6 +58,9 @@ pub(crate) struct Sources {
     pub(crate) prefix: watch::Receiver<Option<Ipv6Prefix>>,
     pub(crate) networks: watch::Receiver<ClosedNetworks>,
     pub(crate) widening: Widening,
+    pub(crate) floating: watch::Receiver<Arc<Floating>>,
+    /// The host has `--accept-routes`
+    pub(crate) accepts_routes: bool,
     /// The host's own device, and its MAC address
     pub(crate) device: IfName,
     pub(crate) mac: Mac,
@@ -75,6 +81,8 @@ struct Inner {
 struct State {
     rulebook: Option<Arc<Rulebook>>,
     knows_policies: bool,
+    direct_routes: BTreeSet<String>,
+    host_networks: BTreeSet<IpNetwork>,
     exposed: Vec<IpNetwork>,
     /// Only namespaces with items have an entry, so most containers cost nothing here
     applied: BTreeMap<NetnsId, Arc<tokio::sync::Mutex<Applied>>>,
@@ -104,10 +112,13 @@ impl Namespaces {
         view.widening = sources.widening.clone();
         view.networks = sources.networks.borrow().clone();
         view.host_mac = Some(sources.mac);
+        view.floating = self.floating();
         view.serves_dns = self.0.name_servers.get().is_some();
         let state = self.state();
         view.rulebook.clone_from(&state.rulebook);
         view.exposed.clone_from(&state.exposed);
+        view.direct_routes.clone_from(&state.direct_routes);
+        view.host_networks.clone_from(&state.host_networks);
         view
     }
 
@@ -138,6 +149,29 @@ impl Namespaces {
         earlier.prefix = prefix;
         let applied = self.applied(self.host(), Site::Host(self.0.links.clone()));
         applied.lock().await.adopt(earlier.host(&self.0.sources.device));
+    }
+
+    /// Takes over the rules for advertised routes, which this run may no longer accept
+    pub(crate) async fn adopt_routing(&self) {
+        for id in by_namespace(&self.records()).into_keys().chain([self.host()]) {
+            if let Some(site) = self.site_of(id) {
+                self.applied(id, site)
+                    .lock()
+                    .await
+                    .adopt([Item::Routing(Routing::default())]);
+            }
+        }
+    }
+
+    pub(crate) fn floating(&self) -> Arc<Floating> {
+        Arc::clone(&self.0.sources.floating.borrow())
+    }
+
+    /// Sets [`View::direct_routes`] and [`View::host_networks`]
+    pub(crate) fn set_direct_ways(&self, routes: BTreeSet<String>, networks: BTreeSet<IpNetwork>) {
+        let mut state = self.state();
+        state.direct_routes = routes;
+        state.host_networks = networks;
     }
 
     /// Enables [`Item::NameServers`]; call it before any task runs
@@ -258,8 +292,14 @@ impl Namespaces {
         let view = self.view();
         if id == self.host() {
             "this host".clone_into(&mut applied.subject);
+            let device = &self.0.sources.device;
+            let mut items = view.host(device);
+            items.extend(
+                view.routing_of_pods(device, self.records().iter())
+                    .map(Item::Routing),
+            );
             return Wanted {
-                items: view.host(&self.0.sources.device),
+                items,
                 keeps_policies,
             };
         }
@@ -321,7 +361,7 @@ impl Namespaces {
         )
     }
 
-    fn records(&self) -> Arc<Records> {
+    pub(crate) fn records(&self) -> Arc<Records> {
         Arc::clone(&self.0.sources.records.borrow())
     }
 
@@ -337,7 +377,10 @@ pub(crate) async fn clear(records: Vec<Record>) {
         .filter_map(|record| Namespace::at(record.netns?))
         .map(Site::Container)
     {
-        for item in Item::tables() {
+        for item in Item::tables()
+            .into_iter()
+            .chain([Item::Routing(Routing::default())])
+        {
             if let Err(error) = site.remove(&item).await {
                 log::debug!("cannot remove {item} from a container: {error:#}");
             }

@@ -1,32 +1,49 @@
 //! From the interfaces of this host and the reports of the others to its rules and its own report.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Instant;
 
 use api::PolicyMode;
+use model::PeerName;
 use policy::{
-    Circumstances, Compiler, Details, Endpoint, FullReport, Given, HostReport, Ipv6Compiler, Ipv6World,
-    Rulebook, World,
+    Circumstances, Cluster, Compiler, Details, Endpoint, FullReport, HostReport, Ipv6Compiler, Ipv6World,
+    Plan, Roster, Rulebook, World,
 };
 
 use super::interfaces::Interface;
 use super::unconfirmed::STAND_INS;
 use super::{Inner, lock};
+use crate::driver::control_task::PolicyGossip;
 
 #[derive(Debug)]
 pub(super) struct Inputs {
     pub(super) interfaces: Arc<Vec<Interface>>,
     pub(super) of_network: Arc<policy::Policies>,
     pub(super) label_keys: BTreeSet<String>,
-    /// Of two reports with the same address, the later one counts
-    pub(super) others: Vec<Arc<FullReport>>,
+    pub(super) gossip: PolicyGossip,
     /// The details of the own report that do not depend on containers
     pub(super) host: Details,
-    /// See [`Circumstances::outdated`]
-    pub(super) outdated: BTreeMap<Ipv4Addr, BTreeSet<Ipv4Addr>>,
-    /// The addresses of the network in the last round
-    pub(super) given: Arc<Given>,
+    pub(super) reason: Reason,
+}
+
+/// The changes since the last round
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Reason {
+    Anything,
+    /// Only the sections of other hosts have changed, which is by far the most frequent case in a large network
+    OtherHosts,
+}
+
+/// All that one round leaves to the next
+#[derive(Debug)]
+pub(super) struct Compilers {
+    pub(super) roster: Roster,
+    ipv4: Compiler,
+    ipv6: Ipv6Compiler,
+    claims: HostReport,
+    endpoints: Vec<Endpoint>,
+    plan: Option<Arc<Plan>>,
 }
 
 #[derive(Debug)]
@@ -35,80 +52,125 @@ pub(super) struct Compiled {
     pub(super) ipv6: Option<Ipv6World>,
     /// None if this host ignores policies
     pub(super) rulebook: Option<Arc<Rulebook>>,
-    /// The report, without what only the writes tell
-    pub(super) report: FullReport,
+    /// The report, without what only the writes tell; none if nothing but sets of addresses has changed
+    pub(super) report: Option<FullReport>,
     pub(super) lacks_stand_ins: bool,
 }
 
-impl Inputs {
-    pub(super) fn compile(
-        self,
-        inner: &Inner,
-        (compiler, for_ipv6): &mut (Compiler, Ipv6Compiler),
-    ) -> Compiled {
+impl Compilers {
+    pub(super) fn new(name: PeerName) -> Self {
+        Self {
+            roster: Roster::new(name),
+            ipv4: Compiler::default(),
+            ipv6: Ipv6Compiler::default(),
+            claims: HostReport::default(),
+            endpoints: Vec::new(),
+            plan: None,
+        }
+    }
+
+    pub(super) fn compile(&mut self, inputs: &Inputs, inner: &Inner) -> Compiled {
         let parts = &inner.parts;
-        let own = HostReport {
-            claims: self.interfaces.iter().map(|it| it.claim.clone()).collect(),
-            ..HostReport::default()
-        };
+        let PolicyGossip { snapshot, labels } = &inputs.gossip;
+        self.roster.follow(&labels.sections, snapshot);
         let mut cluster = lock(&inner.cluster);
-        let endpoints = self.interfaces.iter().map(|it| Endpoint {
-            device: it.device.clone(),
-            mac: it.mac,
-            addresses: it.claim.addresses.clone(),
-            workload: cluster.objects.workload(&it.claim.identity),
-        });
-        let endpoints: Vec<Endpoint> = endpoints.collect();
-        let reports = self.others.iter().map(|report| &report.summary).chain([&own]);
-        cluster.objects.forget_ended(reports.clone());
-        let world = Arc::new(cluster.objects.world(Arc::clone(&self.of_network), reports));
+        if inputs.reason == Reason::Anything {
+            self.set_interfaces(&inputs.interfaces, &cluster.objects);
+        }
+        self.roster.forget_ended(&mut cluster.objects, &self.claims);
+        let world = Arc::new(self.roster.world(
+            &mut cluster.objects,
+            Arc::clone(&inputs.of_network),
+            Instant::now(),
+        ));
         drop(cluster);
 
         let mut circumstances = Circumstances::default();
         circumstances.audits = parts.mode == PolicyMode::Audit;
         circumstances.passes_multicast = parts.passes_multicast;
-        let exempt = self.interfaces.iter().filter(|it| it.is_among(&parts.exempt));
-        circumstances.exempt = exempt.map(|it| it.device.clone()).collect();
-        circumstances.name_servers.clone_from(&self.host.name_servers);
-        let lacks_stand_ins = self.outdated.values().any(|others| others.len() >= STAND_INS);
-        circumstances.outdated = self.outdated;
+        let exempt = inputs
+            .interfaces
+            .iter()
+            .filter(|interface| interface.is_among(&parts.exempt));
+        circumstances.exempt = exempt.map(|interface| interface.device.clone()).collect();
+        circumstances.name_servers.clone_from(&inputs.host.name_servers);
+        circumstances.outdated = inner
+            .unconfirmed
+            .borrow()
+            .outdated(self.roster.hosts(), &labels.silent);
         let is_on = parts.mode != PolicyMode::Off;
-        let mut rulebook = is_on.then(|| compiler.rulebook(Arc::clone(&world), &endpoints, &circumstances));
-
-        let ipv6 = self.host.ipv6_prefix.map(|prefix| for_ipv6.world(&world, prefix));
+        let mut rulebook = is_on.then(|| {
+            self.ipv4
+                .rulebook_with_sets(Arc::clone(&world), &self.endpoints, &circumstances)
+        });
+        let ipv6 = inputs
+            .host
+            .ipv6_prefix
+            .map(|prefix| self.ipv6.world(&world, prefix));
         if let Some(rulebook) = &mut rulebook {
-            for_ipv6.add_to(rulebook, &endpoints, &circumstances);
+            self.ipv6.add_with_sets(rulebook, &self.endpoints, &circumstances);
             let second_mac = |interface: &Interface| Some((interface.device.clone(), interface.second_mac?));
-            rulebook.second_macs = self.interfaces.iter().filter_map(second_mac).collect();
+            rulebook.second_macs = inputs.interfaces.iter().filter_map(second_mac).collect();
         }
 
-        let mut details = self.host;
-        details.macs.extend(self.interfaces.iter().map(|it| it.mac));
-        details.macs.extend(
-            self.interfaces
-                .iter()
-                .filter_map(|interface| interface.second_mac),
+        let last_plan = std::mem::replace(
+            &mut self.plan,
+            rulebook.as_ref().map(|rulebook| Arc::clone(&rulebook.plan)),
         );
-        let guards = rulebook.iter().flat_map(|rulebook| rulebook.plan.guards.values());
-        let isolated = guards.filter(|guard| guard.is_isolated());
-        details.isolated = isolated.flat_map(|guard| &guard.addresses).copied().collect();
-        details.has_foreign_sources = rulebook.as_ref().is_some_and(Rulebook::has_foreign_sources);
-        let mut summary = HostReport::with_keys(own.claims, self.label_keys);
-        summary.isolates = !details.isolated.is_empty();
-        let report = FullReport::new(summary, details);
-        let reports = || self.others.iter().map(Arc::as_ref).chain([&report]);
-        if let Some(rules) = rulebook.as_mut().and_then(|rulebook| rulebook.ipv6.as_mut()) {
-            rules.distrust_other_hosts(reports());
+        let report = (inputs.reason == Reason::Anything || self.plan != last_plan)
+            .then(|| self.report(inputs, rulebook.as_ref()));
+        if let Some(report) = &report {
+            self.roster.set_own_report(report);
         }
-        if let Some(rulebook) = rulebook.as_mut().filter(|rulebook| rulebook.needs_given()) {
-            rulebook.given = Arc::new(Given::collect(&world, reports(), &self.given));
+        if let Some(rulebook) = &mut rulebook {
+            self.roster.complete(rulebook);
         }
         Compiled {
             world,
             ipv6,
             rulebook: rulebook.map(Arc::new),
             report,
-            lacks_stand_ins,
+            lacks_stand_ins: circumstances
+                .outdated
+                .values()
+                .any(|others| others.len() >= STAND_INS),
         }
+    }
+
+    fn set_interfaces(&mut self, interfaces: &[Interface], cluster: &Cluster) {
+        self.claims.claims = interfaces
+            .iter()
+            .map(|interface| interface.claim.clone())
+            .collect();
+        let endpoints = interfaces.iter().map(|interface| Endpoint {
+            device: interface.device.clone(),
+            mac: interface.mac,
+            addresses: interface.claim.addresses.clone(),
+            workload: cluster.workload(&interface.claim.identity),
+        });
+        self.endpoints = endpoints.collect();
+        self.roster.set_endpoints(&self.endpoints);
+    }
+
+    fn report(&self, inputs: &Inputs, rulebook: Option<&Rulebook>) -> FullReport {
+        let mut details = inputs.host.clone();
+        for interface in inputs.interfaces.iter() {
+            details.macs.push(interface.mac);
+            details.macs.extend(interface.second_mac);
+            details.mac_of.extend(
+                interface
+                    .claim
+                    .addresses
+                    .first()
+                    .map(|address| (*address, interface.mac)),
+            );
+        }
+        let guards = rulebook.iter().flat_map(|rulebook| rulebook.plan.guards.values());
+        let isolated = guards.filter(|guard| guard.is_isolated());
+        details.isolated = isolated.flat_map(|guard| &guard.addresses).copied().collect();
+        details.has_foreign_sources = rulebook.is_some_and(Rulebook::has_foreign_sources);
+        let mut summary = HostReport::with_keys(self.claims.claims.clone(), inputs.label_keys.clone());
+        summary.isolates = !details.isolated.is_empty();
+        FullReport::new(summary, details)
     }
 }

@@ -2,24 +2,25 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use api::{Attempt, PolicyMode};
 use dataplane::Enforcement;
+use model::{Bucket, PeerName, Rate};
 use netfilter::network_policy::read_log;
-use policy::{
-    Compiler, Details, FullReport, Given, Ipv6Compiler, Notice, Opening, Record, Rulebook, Snapshot, Subject,
-};
-use tokio::sync::mpsc;
+use policy::{Details, FullReport, Notice, Opening, Rulebook, Snapshot, Subject, Vacancies};
+use tokio::sync::{mpsc, watch};
 use tokio::time::MissedTickBehavior;
 
-use super::compile::{Compiled, Inputs};
+use super::compile::{Compiled, Compilers, Inputs, Reason};
 use super::failure::{Fault, Writes};
 use super::insides::Insides;
 use super::interfaces::Interface;
 use super::problems::Problems;
 use super::records::Records;
 use super::{InForce, Policies, lock};
+use crate::driver::control_task::PolicyGossip;
+use crate::namespaces::stale_connections::forget_datagrams;
 
 /// Interval of the checks for what no event reports
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -27,26 +28,34 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of forbidden connections that wait to be recorded, and of other findings
 const DENIALS: usize = 1024;
 
-/// A report of this host, and its record
-type Reported = (Option<Arc<FullReport>>, Option<Arc<Record>>);
+/// Rate of rounds for the containers of other hosts, and the pause in which further changes gather for one round
+const ROUNDS: Rate = Rate {
+    per_second: 2.0,
+    burst: 20.0,
+};
+const GATHER: Duration = Duration::from_millis(250);
 
 struct Enforcer {
     policies: Policies,
     records: Records,
-    compiler: (Compiler, Ipv6Compiler),
+    /// None without policies
+    compilers: Option<Compilers>,
+    rounds: Bucket,
+    vacancies: Vacancies,
     problems: Problems,
     insides: Insides,
     denials: mpsc::Sender<Attempt>,
     notices: mpsc::Sender<Notice>,
-    /// The last report that the control plane has taken
-    reported: Option<Reported>,
-    /// Reason for which it has refused one since
+    /// The last report that the control plane has got
+    reported: Option<Arc<FullReport>>,
+    has_reported: bool,
+    /// Reason for which it has refused that
     unreported: Option<String>,
     /// The last round has relied on br_netfilter
     filters_bridge: bool,
-    /// The addresses of this host, and those of the network, in the last round
+    /// The addresses of this host in the last round
     host: Details,
-    given: Arc<Given>,
+
     /// The interfaces that the last round has needed
     interfaces: Arc<Vec<Interface>>,
     is_lost: bool,
@@ -62,16 +71,19 @@ impl Policies {
         let enforcer = Enforcer {
             policies: self.clone(),
             records: Records::default(),
-            compiler: (Compiler::default(), Ipv6Compiler::default()),
+            compilers: None,
+            rounds: Bucket::full(ROUNDS, Instant::now()),
+            vacancies: Vacancies::default(),
             problems: Problems::default(),
             insides: Insides::default(),
             denials: denials.clone(),
             notices: notices.clone(),
             reported: None,
+            has_reported: false,
             unreported: None,
             filters_bridge: false,
             host: Details::default(),
-            given: Arc::default(),
+
             interfaces: Arc::default(),
             is_lost: self.0.starts_lost,
             applied: None,
@@ -114,7 +126,7 @@ impl Enforcer {
     async fn run(mut self) {
         let inner = Arc::clone(&self.policies.0);
         let mut wanted = inner.wanted.subscribe();
-        let mut snapshots = inner.parts.snapshots.clone();
+        let mut gossip = inner.parts.gossip.clone();
         let mut endpoints = inner.parts.endpoints.clone();
         let mut failures = inner.parts.tables.failures();
         let mut checks = tokio::time::interval(CHECK_INTERVAL);
@@ -123,32 +135,47 @@ impl Enforcer {
         if inner.parts.control.directory().await.is_err() {
             return;
         }
+        let mut reason = Reason::Anything;
         loop {
             let number = *wanted.borrow_and_update();
-            endpoints.mark_unchanged();
-            let snapshot = snapshots.borrow_and_update().clone();
-            let mut in_force = Arc::new(self.round(number, snapshot).await);
+            let heard = gossip.borrow_and_update().clone();
+            let last = self.policies.in_force();
+            if number != last.number || !Arc::ptr_eq(&heard.snapshot, &last.snapshot) {
+                reason = Reason::Anything;
+            }
+            drop(last);
+            if reason == Reason::Anything {
+                endpoints.mark_unchanged();
+            }
+            let mut in_force = Arc::new(self.round(number, heard, reason).await);
             self.orient_newly_isolated(&in_force).await;
+            self.policies.stand_in_for_newly_silent(&in_force);
             inner.in_force.send_replace(Arc::clone(&in_force));
             loop {
                 self.policies
                     .announce(&mut self.records.changes, &in_force.snapshot)
                     .await;
-                self.problems
-                    .update(&self.policies, self.unreported.clone())
-                    .await;
+                // This takes a pass over all hosts, so their changes wait for the next check.
+                if std::mem::replace(&mut reason, Reason::Anything) == Reason::Anything {
+                    self.problems
+                        .update(&self.policies, self.unreported.clone())
+                        .await;
+                }
                 let needs_checks =
                     in_force.world.policy_count() > 0 || self.is_lost || !self.records.changes.is_empty();
                 tokio::select! {
                     _open = wanted.changed() => break,
-                    Ok(()) = snapshots.changed() => {
-                        let snapshot = snapshots.borrow().clone();
-                        if !differs_only_in(&in_force.snapshot, &snapshot, &Subject::Host(inner.parts.name)) {
+                    Ok(()) = gossip.changed() => {
+                        let heard = gossip.borrow().clone();
+                        if let Some(news) = news(&in_force, &heard, inner.parts.name) {
+                            reason = news;
+                            self.pace(news, wanted.clone()).await;
                             break;
                         }
                         // The report of the last round has returned, which changes no rule.
+                        let PolicyGossip { snapshot, labels } = heard;
                         self.records.update(&snapshot, &inner.parts.store);
-                        in_force = Arc::new(InForce { snapshot, ..InForce::clone(&in_force) });
+                        in_force = Arc::new(InForce { snapshot, labels, ..InForce::clone(&in_force) });
                         inner.in_force.send_replace(Arc::clone(&in_force));
                         continue;
                     }
@@ -162,6 +189,7 @@ impl Enforcer {
                     }
                     _time = checks.tick(), if needs_checks => {}
                 }
+                self.end_stale_exchanges(&in_force).await;
                 if in_force.fault.is_some() || self.is_lost || self.has_host_changed().await {
                     self.applied = None;
                     break;
@@ -170,11 +198,22 @@ impl Enforcer {
         }
     }
 
+    /// Lets frequent changes of other hosts share a round, unless somebody waits for it
+    async fn pace(&mut self, reason: Reason, mut wanted: watch::Receiver<u64>) {
+        if reason == Reason::OtherHosts && !self.rounds.take(ROUNDS, Instant::now()) {
+            tokio::select! {
+                () = tokio::time::sleep(GATHER) => {}
+                () = self.policies.0.is_awaited.notified() => {}
+                _open = wanted.changed() => {}
+            }
+        }
+    }
+
     /// Most changes of a record, such as those of its check after an attach, mean nothing to policies
     fn have_interfaces_changed(&self) -> bool {
         let records = self.policies.0.parts.endpoints.borrow();
-        let mut pairs = records.iter().zip(self.interfaces.iter());
-        records.iter().len() != self.interfaces.len()
+        let mut pairs = records.active().zip(self.interfaces.iter());
+        records.active().count() != self.interfaces.len()
             || pairs.any(|(record, last)| Interface::of(record) != *last)
     }
 
@@ -202,10 +241,19 @@ impl Enforcer {
         self.policies.orient_all(next, &devices).await;
     }
 
-    async fn round(&mut self, number: u64, snapshot: Snapshot) -> InForce {
+    /// Keeps the next holder of an address from answering the datagrams for an earlier one
+    async fn end_stale_exchanges(&mut self, in_force: &InForce) {
+        if let Some(addresses) = self.vacancies.take_due(Instant::now())
+            && in_force.guards().any(|(_device, guard)| guard.is_isolated())
+        {
+            forget_datagrams(addresses, self.host.ipv6_prefix).await;
+        }
+    }
+
+    async fn round(&mut self, number: u64, gossip: PolicyGossip, reason: Reason) -> InForce {
         let inner = Arc::clone(&self.policies.0);
         let parts = &inner.parts;
-        self.records.update(&snapshot, &parts.store);
+        self.records.update(&gossip.snapshot, &parts.store);
         let (has_cluster_policies, knows_cluster) = {
             let cluster = lock(&inner.cluster);
             (cluster.objects.has_policies(), cluster.current_unix_ms.is_some())
@@ -213,40 +261,40 @@ impl Enforcer {
         self.is_lost &= !self.records.has_history() && !knows_cluster;
         let mut next = InForce {
             number,
-            snapshot,
-            reports: self.records.reports.clone(),
+            snapshot: Arc::clone(&gossip.snapshot),
+            labels: gossip.labels.clone(),
             is_lost: self.is_lost,
             ..InForce::default()
         };
         if self.is_lost {
             return next;
         }
-        let has_policies = !self.records.policies.is_empty() || has_cluster_policies;
-        let mut interfaces = Vec::new();
-        if has_policies {
-            interfaces.extend(parts.endpoints.borrow().iter().map(Interface::of));
+        if self.records.policies.is_empty() && !has_cluster_policies {
+            self.compilers = None;
+            self.vacancies = Vacancies::default();
+            self.interfaces = Arc::default();
+            lock(&inner.cluster).objects.forget_roster();
+            self.apply(None).await;
+            self.applied = None;
+            self.enter_containers(None).await;
+            self.report(None).await;
+            return next;
         }
-        let interfaces = Arc::new(interfaces);
-        self.interfaces = Arc::clone(&interfaces);
-        let (mut rulebook, mut report) = (None, None);
-        if has_policies {
-            self.host = self.policies.host_details().await;
-            let compiled = self.compile(Arc::clone(&interfaces), &next.snapshot).await;
-            next.lacks_stand_ins = compiled.lacks_stand_ins;
-            next.ipv6 = compiled.ipv6;
-            (next.world, rulebook, report) = (compiled.world, compiled.rulebook, Some(compiled.report));
-        } else {
-            (self.compiler, self.given) = Default::default();
-        }
+
+        let (mut compilers, compiled) = self.compile(gossip, reason).await;
+        let rulebook = compiled.rulebook;
+        next.lacks_stand_ins = compiled.lacks_stand_ins;
+        next.ipv6 = compiled.ipv6;
+        next.world = compiled.world;
         next.plan = rulebook.as_ref().map(|rulebook| Arc::clone(&rulebook.plan));
+        self.vacancies.follow(compilers.roster.hosts(), Instant::now());
+        self.end_stale_exchanges(&next).await;
         if rulebook.is_none() || rulebook != self.applied {
             next.fault = self.apply(rulebook.as_ref()).await;
             self.applied = rulebook.clone().filter(|_rulebook| next.fault.is_none());
         }
-        parts.namespaces.set_rulebook(rulebook.clone()).await;
-        self.insides.update(&interfaces, rulebook.as_deref()).await;
-        next.aliases = self.insides.aliases();
-        if let Some(report) = &mut report {
+        if let Some(mut report) = compiled.report {
+            self.enter_containers(rulebook).await;
             report.details.get_or_insert_default().open_ways = self.insides.open_ways();
             report.summary.fault = match parts.mode {
                 PolicyMode::Off => Some("it runs with --network-policy=off".to_owned()),
@@ -254,59 +302,70 @@ impl Enforcer {
                     next.fault.as_ref().map(|fault| fault.message.clone())
                 }
             };
+            compilers.roster.set_own_report(&report);
+            self.report(Some(Arc::new(report))).await;
+        } else if next.fault != self.policies.in_force().fault {
+            // The report has to tell it.
+            self.policies.request();
         }
-        let report = report.map(Arc::new);
-        next.reports
-            .extend(report.clone().map(|report| (parts.name, report)));
-        next.own = self.report(report).await;
+        next.aliases = self.insides.aliases();
+        next.reports = compilers.roster.hosts().clone();
+        next.predecessors = compilers.roster.predecessors().clone();
+        self.compilers = Some(compilers);
         next
     }
 
+    /// Writes the rules inside containers, and looks at their other interfaces
+    async fn enter_containers(&mut self, rulebook: Option<Arc<Rulebook>>) {
+        self.policies
+            .0
+            .parts
+            .namespaces
+            .set_rulebook(rulebook.clone())
+            .await;
+        self.insides.update(&self.interfaces, rulebook.as_deref()).await;
+    }
+
     /// Compiles on another thread: the first round of a large cluster takes longer than heartbeats can wait
-    async fn compile(&mut self, interfaces: Arc<Vec<Interface>>, snapshot: &Snapshot) -> Compiled {
+    async fn compile(&mut self, gossip: PolicyGossip, reason: Reason) -> (Compilers, Compiled) {
         let inner = Arc::clone(&self.policies.0);
-        let reports = &self.records.reports;
-        let mut others: Vec<_> = reports
-            .iter()
-            .filter(|(peer, _report)| **peer != inner.parts.name)
-            .collect();
-        // An address of an unreachable host may have been given to another one.
-        others.sort_by_key(|(peer, _report)| snapshot.reachable.contains(peer));
-        let isolated_on = |peer| {
-            reports
-                .get(&peer)
-                .map(|report| report.isolated())
-                .unwrap_or_default()
+        let reason = if self.compilers.is_some() {
+            reason
+        } else {
+            Reason::Anything
         };
-        let outdated = inner.unconfirmed.borrow().outdated(isolated_on);
+        if reason == Reason::Anything {
+            self.interfaces = Arc::new(
+                inner
+                    .parts
+                    .endpoints
+                    .borrow()
+                    .active()
+                    .map(Interface::of)
+                    .collect(),
+            );
+            self.host = self.policies.host_details().await;
+        }
         let inputs = Inputs {
-            interfaces,
+            interfaces: Arc::clone(&self.interfaces),
             of_network: Arc::clone(&self.records.policies),
             label_keys: self.records.label_keys.clone(),
-            others: others
-                .into_iter()
-                .map(|(_peer, report)| Arc::clone(report))
-                .collect(),
+            gossip,
             host: self.host.clone(),
-            outdated,
-            given: Arc::clone(&self.given),
+            reason,
         };
-        let mut compiler = std::mem::take(&mut self.compiler);
+        let mut compilers = self
+            .compilers
+            .take()
+            .unwrap_or_else(|| Compilers::new(inner.parts.name));
         let compile = move || {
-            let compiled = inputs.compile(&inner, &mut compiler);
-            (compiler, compiled)
+            let compiled = compilers.compile(&inputs, &inner);
+            (compilers, compiled)
         };
-        let Ok((compiler, compiled)) = tokio::task::spawn_blocking(compile).await else {
-            // weaved is ending.
-            return std::future::pending().await;
-        };
-        self.compiler = compiler;
-        self.given = compiled
-            .rulebook
-            .as_ref()
-            .map(|it| Arc::clone(&it.given))
-            .unwrap_or_default();
-        compiled
+        match tokio::task::spawn_blocking(compile).await {
+            Ok(both) => both,
+            Err(_weaved_is_ending) => std::future::pending().await,
+        }
     }
 
     /// Writes the rules; where a part of them fails, isolated containers lose the traffic that it would judge
@@ -314,7 +373,7 @@ impl Enforcer {
         let parts = &self.policies.0.parts;
         let tables = &parts.tables;
         let plan = rulebook.map(|rulebook| &*rulebook.plan);
-        let ipv4 = tables.set_connections(plan).await;
+        let ipv4 = tables.set_ipv4_connections(rulebook.map(Arc::as_ref)).await;
         let ipv6 = tables
             .set_ipv6_connections(rulebook.and_then(|rulebook| rulebook.ipv6.as_ref()))
             .await;
@@ -325,7 +384,7 @@ impl Enforcer {
             connections: ipv4.and(ipv6).err(),
             ports_or_flows: None,
         };
-        let filtered = self.filters_bridge || self.reported.is_none();
+        let filtered = self.filters_bridge || !self.has_reported;
         // It stays on while there are policies, so that conntrack keeps following the connections that it has.
         self.filters_bridge =
             writes.passes_netfilter && (writes.isolates || self.filters_bridge && plan.is_some());
@@ -348,7 +407,7 @@ impl Enforcer {
             rulebook: Arc::clone(rulebook),
             notices: Some(self.notices.clone()),
         });
-        let had_plan = self.policies.in_force().plan.is_some() || self.reported.is_none();
+        let had_plan = self.policies.in_force().plan.is_some() || !self.has_reported;
         let flows = match plan.is_some() || had_plan {
             true => parts.datapath.set_policies(enforcement).await,
             false => Ok(()),
@@ -357,24 +416,33 @@ impl Enforcer {
         writes.fault().filter(|_fault| plan.is_some())
     }
 
-    /// Passes a changed report to the other hosts; returns its record
-    async fn report(&mut self, report: Option<Arc<FullReport>>) -> Option<Arc<Record>> {
-        if self
-            .reported
-            .as_ref()
-            .is_none_or(|(last, _record)| *last != report)
-        {
-            let control = &self.policies.0.parts.control;
-            match control.report_policies(report.clone()).await {
-                Ok(record) => {
-                    self.records.own = record.clone().zip(report.clone());
-                    (self.reported, self.unreported) = (Some((report, record)), None);
-                }
-                Err(error) => self.unreported = Some(error.message),
-            }
+    /// Passes a changed report to the other hosts
+    async fn report(&mut self, report: Option<Arc<FullReport>>) {
+        if !self.has_reported || self.unreported.is_some() || self.reported != report {
+            let taken = self
+                .policies
+                .0
+                .parts
+                .control
+                .report_policies(report.clone())
+                .await;
+            self.unreported = taken.err().map(|error| error.message);
+            self.reported = report;
+            self.has_reported = true;
         }
-        self.reported.as_ref()?.1.clone()
     }
+}
+
+/// Returns the reason for a round, unless the gossip has nothing new but the report of this host
+fn news(in_force: &InForce, heard: &PolicyGossip, own: PeerName) -> Option<Reason> {
+    if !Arc::ptr_eq(&in_force.snapshot, &heard.snapshot)
+        && !differs_only_in(&in_force.snapshot, &heard.snapshot, &Subject::Host(own))
+    {
+        return Some(Reason::Anything);
+    }
+    let authors = heard.labels.sections.differences(&in_force.labels.sections);
+    (authors.iter().any(|author| *author != own) || heard.labels.silent != in_force.labels.silent)
+        .then_some(Reason::OtherHosts)
 }
 
 fn differs_only_in(one: &Snapshot, other: &Snapshot, subject: &Subject) -> bool {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use api::{PolicyEvent, PolicyMode};
+use control::Directory;
 use model::{Bucket, PeerName};
 use policy::{FrameFault, Notice, Opening, Record, Snapshot, Subject};
 use tokio::sync::mpsc;
@@ -21,7 +22,7 @@ const QUIET: Duration = Duration::from_secs(10);
 /// The same for the other kinds of frames, which the neighbor discovery of IPv6 causes on any network
 const LONG_QUIET: Duration = Duration::from_secs(300);
 
-/// Time for which a change waits for the report of its author, which follows the first policy of a network
+/// Time for which a change waits until the mesh reaches its author
 const AUTHOR_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Time in which further segments of unknown connections may come, to share a list of sockets
@@ -76,13 +77,14 @@ impl Events {
     }
 }
 
-/// Returns the host that has signed a record, if it has ever had a report
-pub(super) fn author_of(record: &Record, snapshot: &Snapshot) -> Option<PeerName> {
+/// Returns the host that has signed a record, if it is reachable, or has had a whole report
+pub(super) fn author_of(record: &Record, snapshot: &Snapshot, directory: &Directory) -> Option<PeerName> {
     let mut hosts = snapshot.records.iter().rev();
-    hosts.find_map(|(subject, report)| match subject {
+    let reporting = hosts.find_map(|(subject, report)| match subject {
         Subject::Host(peer) => report.has_author_of(record).then_some(*peer),
         Subject::Policy(_) => None,
-    })
+    });
+    reporting.or_else(|| directory.author_of(record))
 }
 
 impl Policies {
@@ -105,7 +107,7 @@ impl Policies {
                  replaces,
                  since,
              }| {
-                let author = author_of(record, snapshot).map(|peer| directory.peer(peer));
+                let author = author_of(record, snapshot, &directory).map(|peer| directory.peer(peer));
                 let Subject::Policy(name) = &record.subject else {
                     return false;
                 };

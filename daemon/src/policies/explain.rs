@@ -10,7 +10,7 @@ use control::Directory;
 use futures_util::future::join_all;
 use ipnetwork::IpNetwork;
 use model::PeerName;
-use policy::{Direction, FullReport, OpenWay, Opening};
+use policy::{Direction, OpenWay, Opening};
 
 use super::{InForce, Policies};
 use crate::driver::control_task::unix_ms;
@@ -135,11 +135,11 @@ impl InForce {
                 || self.exposed_host_with(peer).is_some_and(|it| it.1 == peer)
         };
         let has_way = |own, peer, is_open: fn(&OpenWay) -> bool| {
-            let name = |address| self.world.workloads.get(&address).map(|it| &it.name);
-            let details = self.host_of(own).and_then(|host| self.details_of(host));
-            let mut ways = details.iter().flat_map(|details| &details.open_ways);
+            let name = |address| self.world.workloads.name_of(address);
+            let report = self.host_of(own).and_then(|host| self.reports.get(&host));
+            let mut ways = report.iter().flat_map(|report| report.open_ways());
             (has_alias || !is_on_network(peer))
-                && ways.any(|way| is_open(way) && name(way.container) == name(own))
+                && ways.any(|way| is_open(&way) && name(way.container) == name(own))
         };
         let escapes = !verdict.allowed
             && (verdict.egress.ruling.allows() || has_way(attempt.from, attempt.to, |way| way.egress))
@@ -224,10 +224,7 @@ impl InForce {
         for host in BTreeSet::from_iter(forbidding.filter_map(|(address, _end)| self.host_of(address))) {
             let audits = self.details_of(host).is_some_and(|details| details.audits);
             let audit = audits.then_some("it runs with --network-policy=audit");
-            let fault = self
-                .reports
-                .get(&host)
-                .and_then(|report| report.summary.fault.as_deref());
+            let fault = self.reports.get(&host).and_then(|report| report.fault());
             let nickname = directory.peer(host).nickname;
             notes.extend(
                 fault
@@ -241,8 +238,8 @@ impl InForce {
                     .into(),
             );
         }
-        let is_of_host = |report: &Arc<FullReport>| report.details.iter().any(|it| it.underlay.contains(&to));
-        if self.reports.values().any(is_of_host) {
+        let mut hosts = self.reports.iter().filter_map(|(_host, report)| report.details());
+        if hosts.any(|details| details.underlay.contains(&to)) {
             notes.push(format!(
                 "{to} is a host; if the port is published, also ask with the container and the port that it leads to"
             ));
@@ -262,8 +259,8 @@ impl InForce {
                     .any(|subnet| subnet.contains((*end).into()) && subnet.broadcast() != *end)
                 && self
                     .reports
-                    .values()
-                    .any(|report| report.isolated().contains(other))
+                    .iter()
+                    .any(|(_host, report)| report.isolated().any(|address| address == *other))
         })?;
         Some(format!(
             "weaved has not given {foreign} to anybody: a container that uses it exchanges nothing with an isolated \
@@ -284,12 +281,12 @@ impl InForce {
 
     /// Returns the host with an address, unless several have it
     fn host_with(&self, address: Ipv4Addr) -> Option<PeerName> {
-        let has_it = |host: &&PeerName| {
-            let details = self.details_of(**host);
+        let has_it = |host: &PeerName| {
+            let details = self.details_of(*host);
             details.is_some_and(|it| it.exposed.contains(&address) || it.underlay.contains(&address))
         };
         let mut hosts = self.reports.keys().filter(has_it);
-        hosts.next().filter(|_first| hosts.next().is_none()).copied()
+        hosts.next().filter(|_first| hosts.next().is_none())
     }
 
     /// Returns the reason for which the client's host lets a packet out without a rule

@@ -1,8 +1,10 @@
 //! Containers that policies protect less than it seems, from the reports of all hosts.
 
+use std::collections::BTreeSet;
+
 use api::{ApiError, NAMESPACE_FROM_LABEL, PolicyGap};
 use control::Directory;
-use policy::{Direction, Identity, NAMESPACE_LABEL, OpenWay, check_namespace};
+use policy::{Direction, NAMESPACE_LABEL, OpenWay, check_namespace};
 
 use super::{InForce, Policies};
 
@@ -20,7 +22,7 @@ impl Policies {
 impl InForce {
     pub(super) fn gaps(&self, directory: &Directory) -> Vec<PolicyGap> {
         let mut gaps = Vec::new();
-        for (host, report) in &self.reports {
+        for (host, report) in self.reports.iter() {
             let mut add = |kind, container: &str, message| {
                 gaps.push(PolicyGap::new(
                     kind,
@@ -29,33 +31,26 @@ impl InForce {
                     message,
                 ));
             };
-            for way in report.details.iter().flat_map(|details| &details.open_ways) {
-                if let Some(container) = self.world.workloads.get(&way.container) {
-                    add("open_interface", &container.name, describe(way));
+            for way in report.open_ways() {
+                if let Some(container) = self.world.workloads.name_of(way.container) {
+                    add("open_interface", container, describe(&way));
                 }
             }
-            for claim in &report.summary.claims {
-                if let Identity::Container {
-                    container,
-                    labels: Some(labels),
-                } = &claim.identity
-                    && let Some((kind, message)) = namespace_gap(labels)
+            // A container may have several addresses.
+            let mut named = BTreeSet::new();
+            for (container, workload) in report.containers() {
+                if let Some((kind, message)) = workload.labels.as_ref().and_then(namespace_gap)
+                    && named.insert(container)
                 {
                     add(kind, container, message);
                 }
-            }
-            let covers_whole = |address| {
-                let workload = self.world.workloads.get(&address)?;
-                let directions = [Direction::Ingress, Direction::Egress];
-                directions
-                    .into_iter()
-                    .any(|it| self.world.covers_whole(workload, it))
-                    .then_some(workload)
-            };
-            let of_earlier_release = report.addresses().filter(|_address| report.details.is_none());
-            for container in of_earlier_release.filter_map(covers_whole) {
-                let message = "its weaved is too old to judge its other interfaces; upgrade it";
-                add("open_interface", &container.name, message.to_owned());
+                let mut directions = [Direction::Ingress, Direction::Egress].into_iter();
+                if report.details().is_none()
+                    && directions.any(|direction| self.world.covers_whole(workload, direction))
+                {
+                    let message = "its weaved is too old to judge its other interfaces; upgrade it";
+                    add("open_interface", container, message.to_owned());
+                }
             }
         }
         gaps

@@ -19,6 +19,7 @@ mod guests;
 mod host;
 mod insides;
 mod interfaces;
+mod introduction;
 mod leftovers;
 mod old_connections;
 mod preview;
@@ -30,17 +31,20 @@ mod unconfirmed;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use api::{ApiError, ErrorKind, PolicyMode, PolicyStatus, PolicyVerdict};
+use control::PublishedLabels;
 use dataplane::Datapath;
 use link::Links;
 use model::{Ipv6Prefix, PeerName};
 use netfilter::network_policy::PolicyTables;
-use policy::{Details, FullReport, Guard, Ipv6World, Opening, Plan, Record, Snapshot, Subject, World};
+use policy::{
+    Details, Guard, Ipv6World, Opening, Plan, Predecessors, Record, ReportedHosts, Snapshot, Subject, World,
+};
 use service::repairs::Repairs;
 use store::{Slot, Store, StoreError};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use self::cluster::ClusterState;
 use self::denials::Denials;
@@ -48,17 +52,13 @@ use self::events::Events;
 use self::failure::Fault;
 pub(crate) use self::host::HostParts;
 use self::interfaces::identity_of;
-use self::requests::Lapse;
 use self::unconfirmed::Unconfirmed;
 use crate::driver::control_client::ControlClient;
-use crate::driver::control_task::durable;
+use crate::driver::control_task::PolicyGossip;
 use crate::namespaces::Namespaces;
 
 /// Time for which a new pod waits for its labels, and a new container for lost policies
 const POD_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Time for which a new interface waits until other hosts know it
-const PEERS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Handle of the policies, shared by all tasks
 #[derive(Debug, Clone)]
@@ -74,8 +74,12 @@ struct Inner {
     unconfirmed: watch::Sender<Unconfirmed>,
     /// The rules in the kernel are those of policies that were lost with the state
     starts_lost: bool,
+    /// The start of this run, if an earlier one may have known holders of addresses that this one does not
+    restarted_at: Option<Instant>,
     /// Number of the latest request for a round of the enforcer
     wanted: watch::Sender<u64>,
+    /// Another host waits until its labels are in force
+    is_awaited: Notify,
     in_force: watch::Sender<Arc<InForce>>,
 }
 
@@ -95,7 +99,7 @@ pub(crate) struct Parts {
     pub(crate) namespaces: Namespaces,
     pub(crate) repairs: Repairs,
     pub(crate) ipv6_prefix: watch::Receiver<Option<Ipv6Prefix>>,
-    pub(crate) snapshots: watch::Receiver<Snapshot>,
+    pub(crate) gossip: watch::Receiver<PolicyGossip>,
     pub(crate) endpoints: watch::Receiver<Arc<endpoints::Records>>,
 }
 
@@ -104,16 +108,16 @@ pub(crate) struct Parts {
 struct InForce {
     /// The latest request that it has served; 0 before the first round
     number: u64,
-    snapshot: Snapshot,
+    snapshot: Arc<Snapshot>,
+    labels: PublishedLabels,
     world: Arc<World>,
     /// None without a prefix, or without policies
     ipv6: Option<Ipv6World>,
     plan: Option<Arc<Plan>>,
     fault: Option<Fault>,
-    /// The report of this host
-    own: Option<Arc<Record>>,
+    predecessors: Predecessors,
     /// The reports of all hosts, also of this one
-    reports: BTreeMap<PeerName, Arc<FullReport>>,
+    reports: ReportedHosts,
     /// The policies are not known, and the rules of an earlier run stay
     is_lost: bool,
     /// Silent hosts have more isolated containers than this host can enforce the rules of
@@ -147,11 +151,11 @@ impl InForce {
     /// Returns the host of a container
     fn host_of(&self, address: Ipv4Addr) -> Option<PeerName> {
         let mut reports = self.reports.iter();
-        reports.find_map(|(host, report)| report.addresses().any(|it| it == address).then_some(*host))
+        reports.find_map(|(host, report)| report.has(address).then_some(*host))
     }
 
     fn details_of(&self, host: PeerName) -> Option<&Details> {
-        self.reports.get(&host)?.details.as_ref()
+        self.reports.get(&host)?.details()
     }
 }
 
@@ -204,7 +208,7 @@ impl Stored {
 }
 
 impl Policies {
-    pub(crate) fn new(parts: Parts, stored: Stored) -> Self {
+    pub(crate) fn new(parts: Parts, stored: Stored, had_policies: bool) -> Self {
         Self(Arc::new(Inner {
             parts,
             cluster: Mutex::new(stored.cluster),
@@ -213,7 +217,9 @@ impl Policies {
             events: Mutex::default(),
             unconfirmed: watch::Sender::new(stored.unconfirmed),
             starts_lost: stored.is_lost,
+            restarted_at: had_policies.then(Instant::now),
             wanted: watch::Sender::new(1),
+            is_awaited: Notify::new(),
             in_force: watch::Sender::default(),
         }))
     }
@@ -263,38 +269,6 @@ impl Policies {
             guard.is_some_and(|guard| guard.is_isolated()),
         )
         .await
-    }
-
-    /// Waits for the hosts whose rules depend on the holder of some addresses, and stands in for silent ones
-    async fn introduce(
-        &self,
-        in_force: &InForce,
-        addresses: &[Ipv4Addr],
-        is_isolated: bool,
-    ) -> Result<(), ApiError> {
-        let Some(own) = &in_force.own else {
-            return Ok(());
-        };
-        let isolates = |host: &PeerName| in_force.reports.get(host).is_some_and(|it| it.summary.isolates);
-        let is_concerned = |host: &&PeerName| {
-            let has_foreign_sources = in_force
-                .details_of(**host)
-                .is_some_and(|it| it.has_foreign_sources);
-            **host != self.0.parts.name && (isolates(host) || is_isolated && has_foreign_sources)
-        };
-        let hosts: Vec<PeerName> = in_force
-            .snapshot
-            .reachable
-            .iter()
-            .filter(is_concerned)
-            .copied()
-            .collect();
-        let mut silent = Lapse::silent(self.await_hosts(&hosts, own, PEERS_TIMEOUT).await);
-        silent.retain(isolates);
-        match self.miss_addresses(&silent, addresses) {
-            Some(written) => tokio::join!(self.round(), durable(written)).1,
-            None => Ok(()),
-        }
     }
 
     /// Returns the status

@@ -45,7 +45,7 @@ impl Policies {
     /// Returns the containers of this host with some of their labels, in a size that fits an answer
     pub(crate) async fn inventory(&self, keys: BTreeSet<String>) -> Inventory {
         let records = self.0.parts.endpoints.borrow().clone();
-        let claims = records.iter().map(|record| Interface::of(record).claim);
+        let claims = records.active().map(|record| Interface::of(record).claim);
         let mut inventory = Inventory {
             report: HostReport::with_keys(claims.collect(), keys),
             ..Inventory::default()

@@ -92,11 +92,7 @@ impl Problems {
             .iter()
             .filter(|peer| is_needed && **peer != parts.name)
         {
-            match in_force
-                .reports
-                .get(peer)
-                .map(|report| report.summary.fault.as_deref())
-            {
+            match in_force.reports.get(peer).map(|report| report.fault()) {
                 Some(None) => {}
                 Some(Some(fault)) => {
                     failing.push((*peer, &fault[..fault.floor_char_boundary(512)], Duration::ZERO))

@@ -4,21 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Instant;
 
-use model::PeerName;
-use policy::{FullReport, HostReport, Policies, Policy, Record, Snapshot, Subject};
+use policy::{HostReport, Policies, Policy, Record, Snapshot, Subject};
 use store::{Slot, Store};
 
 use super::events::Change;
 
 #[derive(Debug, Default)]
 pub(super) struct Records {
-    known: BTreeMap<Subject, Arc<Record>>,
+    known: Arc<Snapshot>,
     pub(super) policies: Arc<Policies>,
     /// The keys of the labels that they read
     pub(super) label_keys: BTreeSet<String>,
-    /// The latest record of this host with its report, which need not be parsed
-    pub(super) own: Option<(Arc<Record>, Arc<FullReport>)>,
-    pub(super) reports: BTreeMap<PeerName, Arc<FullReport>>,
     /// Changes of policies that wait for their event
     pub(super) changes: Vec<Change>,
     is_started: bool,
@@ -27,12 +23,15 @@ pub(super) struct Records {
 impl Records {
     /// Returns true if a policy of the network exists, or was deleted
     pub(super) fn has_history(&self) -> bool {
-        matches!(self.known.keys().next(), Some(Subject::Policy(_)))
+        matches!(self.known.records.keys().next(), Some(Subject::Policy(_)))
     }
 
     /// Follows the changes since the last snapshot
-    pub(super) fn update(&mut self, snapshot: &Snapshot, store: &Store) {
-        let before = std::mem::replace(&mut self.known, snapshot.records.clone());
+    pub(super) fn update(&mut self, snapshot: &Arc<Snapshot>, store: &Store) {
+        if Arc::ptr_eq(&self.known, snapshot) {
+            return;
+        }
+        let before = &std::mem::replace(&mut self.known, Arc::clone(snapshot)).records;
         let gone = before
             .keys()
             .filter(|subject| !snapshot.records.contains_key(subject));
@@ -64,16 +63,7 @@ impl Records {
                     have_policies_changed = true;
                     name.to_string()
                 }
-                Subject::Host(peer) => {
-                    let report = match &self.own {
-                        Some((own, report)) if Some(own) == record => Some(Arc::clone(report)),
-                        Some(_) | None => body
-                            .and_then(|body| serde_json::from_str(body).ok())
-                            .map(Arc::new),
-                    };
-                    set(&mut self.reports, peer, report);
-                    peer.to_string()
-                }
+                Subject::Host(peer) => peer.to_string(),
             };
             entries.push((key, record.map(Arc::as_ref)));
         }

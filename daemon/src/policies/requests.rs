@@ -10,7 +10,7 @@ use api::{
 };
 use futures_util::{StreamExt as _, stream};
 use model::PeerName;
-use policy::{Direction, Opening, Record, Subject};
+use policy::{Direction, Opening, Subject};
 
 use super::{InForce, Policies};
 use crate::driver::control_task::durable;
@@ -88,7 +88,7 @@ impl Policies {
     /// Changes policies; returns when they are stored, and in force on the hosts that answer
     pub(crate) async fn change(&self, request: PoliciesRequest) -> Result<PoliciesChanged, ApiError> {
         let parts = &self.0.parts;
-        let before = parts.snapshots.borrow().clone();
+        let before = Arc::clone(&parts.gossip.borrow().snapshot);
         let (outcomes, records): (Vec<_>, Vec<_>) = parts
             .control
             .change_policies(request.changes)
@@ -117,19 +117,22 @@ impl Policies {
         let mut missing: BTreeSet<PeerName> = directory.remembered().filter(is_absent).collect();
         // Records are sent in the order of their subjects.
         if let Some(last) = records.iter().max_by_key(|record| &record.subject) {
-            let lapses = self.await_hosts(&others, last, CHANGE_TIMEOUT).await;
+            let lapses = self
+                .await_hosts(&others, &Call::await_record(last), CHANGE_TIMEOUT)
+                .await;
             missing.extend(Lapse::silent(lapses.clone()));
             faults.extend(lapses.into_iter().map(|(peer, lapse)| (peer, lapse.cause())));
         }
+        let mut reporting = BTreeSet::from_iter(in_force.labels.sections.keys());
         for subject in in_force.snapshot.records.keys() {
-            if let Subject::Host(peer) = subject
-                && *peer != parts.name
-                && !in_force.snapshot.reachable.contains(peer)
-            {
-                let fault = "it is not reachable, and keeps its policies until it returns";
-                faults.push((*peer, fault.to_owned()));
-                missing.insert(*peer);
+            if let Subject::Host(peer) = subject {
+                reporting.insert(*peer);
             }
+        }
+        for peer in reporting.into_iter().filter(is_absent) {
+            let fault = "it is not reachable, and keeps its policies until it returns";
+            faults.push((peer, fault.to_owned()));
+            missing.insert(peer);
         }
         if let Some(written) = self.miss_changes(records.iter().map(Arc::as_ref), &before, &missing) {
             durable(written).await?;
@@ -151,6 +154,29 @@ impl Policies {
                 .get(&query.subject)
                 .is_some_and(|it| it.version >= query.version)
         };
+        self.answer_when(has_it).await
+    }
+
+    /// Like [`Self::await_record`], for a section of the table
+    pub(crate) async fn await_labels(
+        &self,
+        host: PeerName,
+        version: u64,
+    ) -> Result<Option<String>, ApiError> {
+        self.0.is_awaited.notify_one();
+        let has_it = |in_force: &InForce| {
+            // A whole report counts instead of the section, until its withdrawal arrives.
+            in_force.snapshot.report_of(host).is_none()
+                && in_force
+                    .labels
+                    .sections
+                    .get(&host)
+                    .is_some_and(|section| section.version() >= version)
+        };
+        self.answer_when(has_it).await
+    }
+
+    async fn answer_when(&self, has_it: impl Fn(&InForce) -> bool) -> Result<Option<String>, ApiError> {
         let in_force = tokio::time::timeout(CHANGE_TIMEOUT, self.wait(has_it)).await;
         let in_force =
             in_force.map_err(|_elapsed| ApiError::new(ErrorKind::NotReady, "the change has not arrived"))?;
@@ -161,18 +187,18 @@ impl Policies {
     pub(super) async fn await_hosts(
         &self,
         hosts: &[PeerName],
-        record: &Record,
+        query: &Call,
         limit: Duration,
     ) -> Vec<(PeerName, Lapse)> {
-        let query = Call::AwaitPolicies(AwaitedRecord {
-            subject: record.subject.clone(),
-            version: record.version,
-        });
         let query = query.encode().unwrap_or_default();
         let deadline = tokio::time::Instant::now() + limit;
         let ask = |peer: PeerName| {
             let (control, query) = (self.0.parts.control.clone(), query.clone());
             async move {
+                // Nobody would wait for the answer.
+                if tokio::time::Instant::now() >= deadline {
+                    return Some((peer, Lapse::Silent));
+                }
                 let ask_until_answered = async {
                     loop {
                         if let Ok(answer) =
@@ -197,10 +223,12 @@ impl Policies {
         };
         let answers: Vec<_> = stream::iter(hosts.to_vec())
             .map(ask)
-            .buffered(AT_ONCE)
+            .buffer_unordered(AT_ONCE)
             .collect()
             .await;
-        answers.into_iter().flatten().collect()
+        let mut lapses = Vec::from_iter(answers.into_iter().flatten());
+        lapses.sort_by_key(|(host, _lapse)| *host);
+        lapses
     }
 
     fn fault(&self, in_force: &InForce) -> Option<String> {

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use api::{ErrorKind, PolicyEvent, PolicyName};
 use model::PeerName;
-use policy::{Record, Snapshot, Subject};
+use policy::{Record, ReportedHosts, Snapshot, Subject};
 use serde::{Deserialize, Serialize};
 use store::{Slot, Written};
 
@@ -31,8 +31,18 @@ pub(super) const STAND_INS: usize = 2048;
 pub(super) struct Unconfirmed {
     /// Pairs of a host and an address of this one whose present holder it has not confirmed
     addresses: BTreeSet<(PeerName, Ipv4Addr)>,
+    /// For the pairs of this run: the time of the latest holder, and the containers of that host that it concerns
+    #[serde(skip)]
+    notes: BTreeMap<(PeerName, Ipv4Addr), (Instant, Endangered)>,
     changes: Vec<Missed>,
     overruled: Vec<Overruled>,
+}
+
+/// The isolated containers of a host whose rules may allow an address for an earlier holder
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Endangered {
+    All,
+    Only(BTreeSet<Ipv4Addr>),
 }
 
 /// A change of a policy on this host
@@ -56,17 +66,48 @@ struct Overruled {
     author: String,
 }
 
+impl Endangered {
+    pub(super) fn addresses(&self, host: PeerName, reports: &ReportedHosts) -> Vec<Ipv4Addr> {
+        match self {
+            Self::All => reports
+                .get(&host)
+                .into_iter()
+                .flat_map(|report| report.isolated())
+                .collect(),
+            Self::Only(containers) => containers.iter().copied().collect(),
+        }
+    }
+}
+
 impl Unconfirmed {
+    fn note(&mut self, pair: (PeerName, Ipv4Addr), endangered: &Endangered) {
+        let is_first = self.addresses.insert(pair);
+        let both = match (self.notes.get(&pair), endangered) {
+            (_, _) if is_first => endangered.clone(),
+            (Some((_time, Endangered::Only(earlier))), Endangered::Only(further)) => {
+                Endangered::Only(earlier | further)
+            }
+            (_, _) => Endangered::All,
+        };
+        self.notes.insert(pair, (Instant::now(), both));
+    }
+
     /// Returns, for addresses of this host, the isolated containers of the hosts that have not confirmed them
     pub(super) fn outdated(
         &self,
-        isolated_on: impl Fn(PeerName) -> Vec<Ipv4Addr>,
+        reports: &ReportedHosts,
+        silent: &BTreeSet<PeerName>,
     ) -> BTreeMap<Ipv4Addr, BTreeSet<Ipv4Addr>> {
         let mut outdated: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
         for (host, address) in &self.addresses {
             let others = outdated.entry(*address).or_default();
             let room = STAND_INS.saturating_sub(others.len());
-            others.extend(isolated_on(*host).into_iter().take(room));
+            let note = self
+                .notes
+                .get(&(*host, *address))
+                .filter(|_note| !silent.contains(host));
+            let endangered = note.map_or(&Endangered::All, |(_time, endangered)| endangered);
+            others.extend(endangered.addresses(*host, reports).into_iter().take(room));
         }
         outdated
     }
@@ -85,11 +126,18 @@ impl Unconfirmed {
 
 impl Policies {
     /// Notes that hosts do not know the present holder of some addresses
-    pub(super) fn miss_addresses(&self, hosts: &[PeerName], addresses: &[Ipv4Addr]) -> Option<Written> {
-        let pairs = hosts
-            .iter()
-            .flat_map(|host| addresses.iter().map(|address| (*host, *address)));
-        self.change_unconfirmed(|state| state.addresses.extend(pairs))
+    pub(super) fn miss_addresses(
+        &self,
+        hosts: &BTreeMap<PeerName, Endangered>,
+        addresses: &[Ipv4Addr],
+    ) -> Option<Written> {
+        self.change_unconfirmed(|state| {
+            for (host, endangered) in hosts {
+                for address in addresses {
+                    state.note((*host, *address), endangered);
+                }
+            }
+        })
     }
 
     /// Notes the hosts that have not confirmed changes of policies, which were made to the state `before`
@@ -158,6 +206,7 @@ impl Policies {
     }
 
     async fn confirm_addresses(&self) {
+        let begun = Instant::now();
         let asked = self.0.unconfirmed.borrow().addresses.clone();
         if asked.is_empty() {
             return;
@@ -168,15 +217,11 @@ impl Policies {
         let (present, absent): (Vec<_>, Vec<_>) = hosts
             .into_iter()
             .partition(|host| in_force.snapshot.reachable.contains(host));
-        let mut silent = match &in_force.own {
-            Some(own) => Lapse::silent(self.await_hosts(&present, own, INTERVAL).await),
+        let mut silent = match self.query_for_own_report() {
+            Some(query) => Lapse::silent(self.await_hosts(&present, &query, INTERVAL).await),
             None => Vec::new(),
         };
-        silent.extend(
-            absent
-                .into_iter()
-                .filter(|host| in_force.reports.contains_key(host)),
-        );
+        silent.extend(absent.into_iter().filter(|host| in_force.reports.contains(host)));
         let own: BTreeSet<Ipv4Addr> = in_force
             .guards()
             .flat_map(|(_, guard)| &guard.addresses)
@@ -185,9 +230,12 @@ impl Policies {
         let stays = |pair: &(PeerName, Ipv4Addr)| {
             !asked.contains(pair) || silent.contains(&pair.0) && own.contains(&pair.1)
         };
-        self.change_unconfirmed(|state| state.addresses.retain(stays))
-            .into_iter()
-            .for_each(Written::later);
+        let written = self.change_unconfirmed(|Unconfirmed { addresses, notes, .. }| {
+            // The answers say nothing about a holder that has come since the question.
+            notes.retain(|pair, (time, _endangered)| *time >= begun || stays(pair));
+            addresses.retain(|pair| notes.contains_key(pair) || stays(pair));
+        });
+        written.into_iter().for_each(Written::later);
     }
 
     /// Returns the version that this host has replaced in a policy, unless all hosts have confirmed that change
@@ -220,7 +268,7 @@ impl Policies {
         let (mut ended, mut overruled) = (BTreeSet::new(), Vec::new());
         for missed in replaced {
             if let Some(winner) = present(&missed.policy) {
-                let author = author_of(winner, snapshot);
+                let author = author_of(winner, snapshot, &directory);
                 let Some(has_known) = self.has_known(author, &missed).await else {
                     break;
                 };
@@ -293,7 +341,10 @@ impl Policies {
             .intersection(&in_force.snapshot.reachable)
             .copied()
             .collect();
-        let silent = Lapse::silent(self.await_hosts(&hosts, last, INTERVAL).await);
+        let silent = Lapse::silent(
+            self.await_hosts(&hosts, &Call::await_record(last), INTERVAL)
+                .await,
+        );
         hosts.retain(|host| !silent.contains(host));
         answering.retain(|host, _since| hosts.contains(host));
         hosts.retain(|host| answering.entry(*host).or_insert_with(Instant::now).elapsed() >= SYNCHRONIZED);

@@ -43,6 +43,7 @@ pub(crate) struct Reconciler {
     pub(crate) sleeve: Sleeve,
     pub(crate) attachments: Attachments,
     pub(crate) host_leg: HostLeg,
+    pub(crate) routers: crate::routers::Routers,
     pub(crate) namespaces: Namespaces,
     pub(crate) packet_sizer: PacketSizer,
     pub(crate) tap: IfName,
@@ -96,7 +97,14 @@ impl Reconciler {
         let mut last_audited = -1;
         let mut routes = HostRoutes::default();
         loop {
-            let retry = self.work_off(&mut work, &mut routes).await;
+            // A move comes first, since packets are lost until it is done.
+            let next_move = self.follow_moves().await;
+            let retry = self
+                .work_off(&mut work, &mut routes)
+                .await
+                .into_iter()
+                .chain(next_move)
+                .min();
             // Ends with the next complete check, or with the end of a burst of changes.
             let mut deadline = retry.map_or(next_complete, |pause| Instant::now() + pause);
             loop {
@@ -119,6 +127,7 @@ impl Reconciler {
                     Ok(()) = exposures.changed() => { work.devices(); }
                     Ok(()) = sources.records.changed() => {}
                     Ok(()) = sources.networks.changed() => delay = Duration::ZERO,
+                    Ok(()) = sources.floating.changed() => delay = Duration::ZERO,
                     () = self.namespaces.has_work() => {}
                 }
                 deadline = deadline.min(Instant::now() + delay);
@@ -140,6 +149,14 @@ impl Reconciler {
 
     /// Does the work; returns the pause before the next attempt if something has failed
     async fn work_off(&self, work: &mut Work, routes: &mut HostRoutes) -> Option<Duration> {
+        // The kernel drops the route to a next hop when the interface of a container goes down.
+        if let Some(Scope::In(changed)) = &work.devices
+            && !self.namespaces.floating().routes.is_empty()
+        {
+            changed
+                .iter()
+                .for_each(|netns| work.rules.add(NamespaceChange::In(*netns)));
+        }
         // Rules come first, since a container is open without them. A repaired interface changes its record, and so
         // starts another round.
         self.converge_containers(std::mem::replace(&mut work.rules, Scope::NONE))
@@ -161,6 +178,15 @@ impl Reconciler {
                 .await;
         }
         self.namespaces.has_failures().then_some(namespaces::RETRY)
+    }
+
+    /// Follows reservations and routes; returns the pause before they need another round
+    async fn follow_moves(&self) -> Option<Duration> {
+        let (check, is_complete) = tokio::join!(
+            self.routers.follow(),
+            self.attachments.follow_reservations(&self.repairs)
+        );
+        if is_complete { check } else { Some(RETRY) }
     }
 
     async fn converge_containers(&self, scope: Scope) {

@@ -1,10 +1,12 @@
 //! Handlers of the API requests that involve several parts of weaved.
 
+mod advertised_routes;
 mod interface;
 mod lost_exposures;
 mod networks;
 mod new_networks;
 mod ping;
+mod reservations;
 mod starts;
 
 use std::sync::{Arc, OnceLock};
@@ -50,6 +52,7 @@ pub(crate) struct App {
     pub(crate) attachments: Attachments,
     /// Addresses of this host on the network
     pub(crate) host_leg: HostLeg,
+    pub(crate) routers: crate::routers::Routers,
     /// Waits for the rules of the packet filter
     pub(crate) rules_in_force: InForce,
     /// Persistent state
@@ -79,6 +82,7 @@ impl App {
     pub(crate) async fn status(&self) -> Result<FullStatus, ApiError> {
         let full = self.reporter.full_status().await?;
         let mut found = Vec::from_iter(full.found().cloned());
+        found.extend(self.attachments.unmet_annotations());
         let mut status = full.report;
         let records = self.reporter.endpoints.borrow().clone();
         let problems = found.iter_mut();

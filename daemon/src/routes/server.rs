@@ -161,6 +161,18 @@ fn router(app: App) -> Router {
 
         IPAM => |app, ()| app.control.ipam_status().await,
         PRIME => |app, ()| app.prime().await,
+        RESERVATIONS => |app, ()| app.reservations().await,
+        CREATE_RESERVATION => |app, request| app.create_reservation(request, None).await,
+        RELEASE_RESERVATION => |app, request| app.release_reservation(request.name).await,
+        MUTED_INTERFACES => |app, ()| Ok(app.attachments.muted()),
+        DESCRIBE_PODS => |app, pods| {
+            app.attachments.describe_pods(pods).await;
+            Ok(())
+        },
+        ADVERTISED_ROUTES => |app, ()| Ok(app.routers.list()),
+        ADVERTISE_ROUTE => |app, request| app.advertise_route(request).await,
+        WITHDRAW_ROUTE => |app, route| app.withdraw_route(route).await,
+        ROUTE_VERDICT => |app, query| app.route_verdict(query).await,
         RESERVE_ADDRESS => |app, request| app.start_reservation(request).await,
         CLAIM_SUBNET => |app, request| app.control.claim_subnet(request.name).await,
         SET_NETWORKS => |app, request| app.control.set_networks(request.networks).await,
@@ -174,7 +186,7 @@ fn router(app: App) -> Router {
         SET_LABELS => |app, request| app.attachments.set_labels(request).await,
         LABELS => |app, ()| Ok(app.attachments.labels()),
         CHANGE_LABELS => |app, change| app.attachments.change_labels(change).await,
-        NEEDS_LABELS => |app, ()| Ok(app.reporter.policies.need_labels()),
+        NEEDS_LABELS => |app, ()| Ok(app.reporter.policies.need_labels() || app.routers.accepts_routes()),
         POLICIES => |app, ()| Ok(app.reporter.policies.list()),
         CHANGE_POLICIES => |app, request| app.reporter.policies.change(request).await,
         UPDATE_CLUSTER => |app, update| app.reporter.policies.update_cluster(update).await,

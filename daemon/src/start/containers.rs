@@ -159,6 +159,9 @@ impl Containers {
             self.host_leg.exposed(),
             self.repairs.clone(),
         );
+        if options.kubernetes && !options.accept_routes.is_empty() {
+            packet_filter.route_back();
+        }
         // The rules of an earlier run are still in effect, and weaved itself refuses containers meanwhile.
         let applied = tokio::time::timeout(FILTER_TIMEOUT, packet_filter.apply()).await;
         if applied.is_err() {

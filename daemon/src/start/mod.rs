@@ -55,6 +55,7 @@ use crate::namespaces::{Namespaces, Sources};
 use crate::policies::{self, Policies};
 use crate::process::shutdown::Shutdown;
 use crate::reconcile::big_tcp::PacketSizer;
+use crate::routers::Routers;
 use crate::routes::app::App;
 use crate::routes::latency::Latencies;
 use crate::status::{Agents, DockerStarts, Reporter, RuntimeLists, Starts};
@@ -91,8 +92,9 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
             .compare_with_kernel(&policy_tables, &resources.links)
             .await;
     }
+    let had_policies = stored_policies.has_policies();
     let config = DatapathConfig {
-        awaits_policies: options.network_policy == NetworkPolicy::Enforce && stored_policies.has_policies(),
+        awaits_policies: options.network_policy == NetworkPolicy::Enforce && had_policies,
         ..datapath_config(options, &resources, &prepared.config)
     };
     let policy_records = std::mem::take(&mut stored_policies.records);
@@ -133,7 +135,10 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
         endpoints.clone(),
     )?;
     let networks = watch::Sender::default();
+    let floating = watch::Sender::default();
     let sources = Sources {
+        floating: floating.subscribe(),
+        accepts_routes: !options.accept_routes.is_empty(),
         records: endpoints.clone(),
         prefix: dual_stack.subscribe(),
         networks: networks.subscribe(),
@@ -142,7 +147,7 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
         mac: datapath.mac().await?,
     };
     let namespaces = Namespaces::new(sources, resources.links.clone(), repairs.clone());
-    let (snapshot, snapshots) = watch::channel(policy::Snapshot::default());
+    let policy_gossip = watch::Sender::default();
     let parts = policies::Parts {
         mode: match options.network_policy {
             NetworkPolicy::Enforce => PolicyMode::Enforce,
@@ -159,12 +164,14 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
         tables: policy_tables,
         namespaces: namespaces.clone(),
         repairs: repairs.clone(),
-        snapshots,
+        gossip: policy_gossip.subscribe(),
         endpoints: endpoints.clone(),
         ipv6_prefix: dual_stack.subscribe(),
     };
-    let policies = Policies::new(parts, stored_policies);
+    let policies = Policies::new(parts, stored_policies, had_policies);
+    let hosts = watch::Sender::default();
     let subscribers = Subscribers {
+        hosts: hosts.subscribe(),
         records,
         admission: Box::new(policies.clone()),
     };
@@ -237,6 +244,11 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
     );
     plane.restore_policies(policy_records, now);
     containers.restore(&mut plane, now).await?;
+    plane.accept_routes(options.accept_routes.clone());
+    floating.send_replace(plane.floating(now));
+    if !containers.namespaces.floating().routes.is_empty() {
+        containers.namespaces.adopt_routing().await;
+    }
     if let Some((prefix, addresses)) = dual_stack.holders() {
         plane.set_ipv6(prefix, addresses);
     }
@@ -280,6 +292,13 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
         dns_domain: options.dns.dns_domain.clone(),
     };
     let app = App {
+        routers: Routers::new(
+            resources.links.clone(),
+            containers.tables.clone(),
+            client.clone(),
+            containers.namespaces.clone(),
+            containers.repairs.clone(),
+        ),
         control: client,
         network_name: resources.network.name,
         attachments: containers.attachments.clone(),
@@ -318,15 +337,18 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
         queries,
         zone,
         networks,
+        floating,
         lost_addresses: watch::Sender::default(),
+        hosts,
         tunnel_ends: watch::Sender::default(),
-        policies: snapshot,
+        policies: policy_gossip,
         queues: Queues::new(request_queue, heartbeat_queue, input_queue),
         inputs_sender: inputs.clone(),
         traffic_timer: TrafficTimer::default(),
     };
     Ok(Daemon {
         control,
+        steers: options.steering == OnOff::On,
         app,
         server: resources.server,
         handover,
@@ -368,5 +390,6 @@ fn datapath_config(options: &WeavedOptions, resources: &Resources, config: &Cont
         returns_replies: options.kubernetes,
         has_ipv6: options.ipv6_prefix != Ipv6Choice::Off,
         awaits_policies: false,
+        steers: options.steering == OnOff::On,
     }
 }

@@ -47,6 +47,7 @@ pub(crate) async fn reset(args: &WeavedArgs) -> anyhow::Result<()> {
             .err(),
     );
     KeyCache::of(args).remove();
+    failed.extend(crate::routers::clear(&links).await.err());
     if let Err(error) = netfilter::filter::remove(datapath).await {
         failed.push(error);
     }

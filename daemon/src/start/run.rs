@@ -25,6 +25,7 @@ use crate::routes::app::App;
 use crate::routes::listener::{CHANGING, READING};
 use crate::routes::server::Server;
 use crate::routes::{metrics, peers, weave_net};
+use crate::steering::{BridgeTables, Steering};
 use crate::watchers::container_side;
 use crate::watchers::underlay_watch;
 
@@ -35,6 +36,7 @@ const LAST_WRITE: Duration = Duration::from_secs(3);
 pub(crate) struct Daemon {
     pub(super) control: Control,
     pub(super) app: App,
+    pub(super) steers: bool,
     /// Server of the control socket
     pub(super) server: Server,
     pub(super) handover: Option<Offer>,
@@ -79,6 +81,7 @@ impl Daemon {
             store: Arc::clone(&self.app.store),
         };
         let reconciler = self.reconciler();
+        tasks.spawn(stop.clone().run_until_cancelled_owned(self.steering().run()));
 
         let Containers {
             attachments,
@@ -200,9 +203,26 @@ impl Daemon {
         running
     }
 
+    fn steering(&self) -> Steering {
+        let config = self.control.plane.config();
+        Steering {
+            is_enabled: self.steers,
+            links: self.links.clone(),
+            datapath: self.control.datapath.clone(),
+            host_leg: self.containers.host_leg.clone(),
+            tables: BridgeTables::new(self.containers.tables.clone(), config.name, config.stop_grace),
+            records: self.app.reporter.endpoints.clone(),
+            prefix: self.app.reporter.dual_stack.subscribe(),
+            hosts: self.control.hosts.subscribe(),
+            tunnel_ends: self.control.tunnel_ends.subscribe(),
+            inputs: self.inputs.clone(),
+        }
+    }
+
     fn reconciler(&self) -> Reconciler {
         Reconciler {
             links: self.links.clone(),
+            routers: self.app.routers.clone(),
             datapath: self.control.datapath.clone(),
             sleeve: self.control.sleeve.clone(),
             attachments: self.containers.attachments.clone(),

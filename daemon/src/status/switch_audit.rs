@@ -11,7 +11,9 @@ const FULL: usize = 90;
 
 impl Reporter {
     pub(super) async fn switch_problems(&self) -> Result<Vec<CodedProblem>, NetlinkError> {
-        let mut tables = vec![self.sleeve.stations()];
+        // Beside a datapath, which reports its own limit, the sleeve needs only the stations of this host.
+        let mut tables =
+            Vec::from_iter((!self.datapath.capabilities().tags_sleeve).then(|| self.sleeve.stations()));
         let mut problems = Vec::new();
         if let Some(bridge) = self.datapath.master() {
             let devices = self.links.devices().await?;

@@ -26,10 +26,13 @@ pub(crate) async fn report(
     let mut exposures = host_leg.subscribe();
     loop {
         let records = Arc::clone(&endpoints.borrow_and_update());
-        let present = (records.addresses(), host_leg.addresses());
+        let present = (
+            Vec::from_iter(records.active().flat_map(|record| record.addresses.clone())),
+            host_leg.addresses(),
+        );
         if present != reported {
             // A derived address is as unique as its IPv4 address.
-            let containers = records.iter().map(|record| {
+            let containers = records.active().map(|record| {
                 let given = record
                     .addresses
                     .iter()

@@ -1,5 +1,6 @@
 //! Reactions to changes of devices and routes.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use link::LinkChanges;
@@ -33,6 +34,7 @@ pub(crate) async fn watch_links(
         return;
     };
     let mut schedule = Schedule::new(Instant::now());
+    let mut added = BTreeSet::new();
     loop {
         if schedule.take_due(Instant::now()) {
             let Some(underlay) = changes
@@ -54,7 +56,7 @@ pub(crate) async fn watch_links(
         if let LinkEvent::LinkRemoved { name, .. } = &event {
             device_removed(&attachments, name, &repairs);
         }
-        if concerns_underlay(&event, &own) {
+        if concerns_underlay(&event, &own) && !is_renewal(&event, &mut added) {
             schedule.changed(&event, Instant::now());
         }
     }
@@ -125,6 +127,14 @@ fn concerns_underlay(event: &LinkEvent, own: &[IfName]) -> bool {
         | LinkEvent::RouteRemoved(_)
         | LinkEvent::Overrun => true,
     }
+}
+
+/// Returns true for another lease of an address, as a router takes every few seconds
+fn is_renewal(event: &LinkEvent, added: &mut BTreeSet<(u32, ipnetwork::IpNetwork)>) -> bool {
+    if matches!(event, LinkEvent::AddressRemoved { .. } | LinkEvent::Overrun) {
+        added.clear();
+    }
+    matches!(event, LinkEvent::Address { index, address } if !added.insert((*index, *address)))
 }
 
 #[cfg(test)]

@@ -11,6 +11,11 @@ use model::ContainerId;
 use super::{ControlClient, unexpected};
 use crate::driver::client_disconnect;
 
+/// Times for which a claim of a reserved address waits, and the interval of its attempts
+const WAIT_AFTER_START: Duration = Duration::from_secs(7);
+const WAIT_FOR_HOLDER: Duration = Duration::from_secs(1);
+const VACANCY_CHECK: Duration = Duration::from_millis(50);
+
 impl ControlClient {
     /// Allocates an address for a container that does not exist yet
     pub(crate) async fn reserve(&self, spec: AddressSpec) -> Result<IpNetwork, ApiError> {
@@ -104,7 +109,10 @@ impl ControlClient {
     ) -> Result<IpNetwork, NotAllocated> {
         let container = container.clone();
         let request = match spec {
-            AddressSpec::Address(IpNetwork::V4(address)) if self.default_subnet.is_some() => {
+            AddressSpec::Address(IpNetwork::V4(address))
+                if self.allocates() || self.is_reserved(address.ip()).await =>
+            {
+                self.await_vacancy(&container, address.ip()).await?;
                 IpamRequest::Claim { container, address }
             }
             AddressSpec::Address(address) => return Ok(address),
@@ -125,6 +133,69 @@ impl ControlClient {
             });
         }
         Ok(expect!(response, Response::Address).map(IpNetwork::V4)?)
+    }
+
+    async fn is_reserved(&self, address: Ipv4Addr) -> bool {
+        self.read(move |plane, _now| plane.is_reserved(address))
+            .await
+            .unwrap_or_default()
+    }
+
+    /// Claims a reserved address without a wait for its holder
+    pub(crate) async fn claim_at_once(
+        &self,
+        container: &ContainerId,
+        address: Ipv4Network,
+    ) -> Result<(), ApiError> {
+        let container = container.clone();
+        self.call_and_wait(IpamRequest::Claim { container, address })
+            .await
+            .map(drop)
+    }
+
+    /// Publishes the containers that routes select; the control task reads the records, so no older version wins
+    pub(crate) async fn select_for_routes(
+        &self,
+        records: tokio::sync::watch::Receiver<std::sync::Arc<endpoints::Records>>,
+    ) -> Result<(), ApiError> {
+        self.change(move |plane, _now| plane.select_for_routes(&records.borrow()))
+            .await
+    }
+
+    /// Waits for news that may free a reserved address: the end of its holder may be on its way
+    pub(crate) async fn await_vacancy(
+        &self,
+        container: &ContainerId,
+        address: Ipv4Addr,
+    ) -> Result<(), ApiError> {
+        let container = container.clone();
+        self.await_news(move |plane, now| plane.check_claim(address, &container, now))
+            .await
+    }
+
+    /// Waits until a check passes that depends on news from other hosts, or returns its last refusal
+    pub(crate) async fn await_news(
+        &self,
+        check: impl Fn(&control::ControlPlane, std::time::Instant) -> Result<(), ApiError>
+        + Clone
+        + Send
+        + 'static,
+    ) -> Result<(), ApiError> {
+        let started = std::time::Instant::now();
+        loop {
+            let Err(refusal) = self.read(check.clone()).await? else {
+                return Ok(());
+            };
+            let patience = if refusal.kind == ErrorKind::NotReady {
+                WAIT_AFTER_START
+            } else {
+                WAIT_FOR_HOLDER
+            };
+            if started.elapsed() >= patience {
+                return Err(refusal);
+            }
+            tokio::time::sleep(VACANCY_CHECK).await;
+        }
     }
 
     /// Returns the addresses in use with their holders; none without address allocation

@@ -25,6 +25,8 @@ pub(crate) enum Input {
         dial: DialId,
         result: Result<TcpStream, String>,
     },
+    /// The multicast groups of this host have changed, or its ability to take requests
+    Steering(control::SteeringOffer),
     /// A peer connected
     Accepted { stream: TcpStream },
     /// Bytes arrived on a control connection
@@ -39,8 +41,8 @@ pub(crate) enum Input {
     InternalNetworks(Vec<IpNetwork>),
     /// A request to the control plane
     Request(RequestId, Request, Reply<Response>),
-    /// A look at the control plane
-    Read(Read),
+    /// A call of methods that wait for nothing
+    Visit(Visit),
     /// The answer to a query of another host
     Answered(QueryId, Vec<u8>),
     /// A request has waited long enough for the disk, if it waits for the disk
@@ -57,13 +59,13 @@ impl From<Event> for Input {
     }
 }
 
-/// A function that reads the control plane, and sends its own reply
-pub(crate) struct Read(pub(crate) Box<Reader>);
+/// A function that the control task runs
+pub(crate) struct Visit(pub(crate) Box<Visitor>);
 
-type Reader = dyn FnOnce(&ControlPlane, Instant) + Send;
+type Visitor = dyn FnOnce(&mut ControlPlane, Instant) + Send;
 
-impl fmt::Debug for Read {
+impl fmt::Debug for Visit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Read")
+        f.write_str("Visit")
     }
 }

@@ -66,6 +66,10 @@ impl<T: From<E>, E> Queues<T, E> {
         })
     }
 
+    pub(crate) fn waiting_events(&self) -> usize {
+        self.events.len()
+    }
+
     fn turns(&self) -> impl Iterator<Item = usize> + use<T, E> {
         (self.next..self.next + QUEUES).map(|turn| turn % QUEUES)
     }

@@ -18,6 +18,7 @@ impl App {
         mut request: InterfaceRequest,
     ) -> Result<AddedInterface, ApiError> {
         let netns = self.attachments.check_request(&request).await?;
+        self.apply_reservations(&mut request).await?;
         let mut warnings = Vec::new();
         let gateway = match request.gateway {
             true => Some(self.gateway(&request, &mut warnings).await?),

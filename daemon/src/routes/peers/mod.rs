@@ -53,6 +53,13 @@ impl App {
         }
     }
 
+    pub(crate) async fn route_verdict(&self, query: api::RouteQuery) -> Result<api::RouteVerdict, ApiError> {
+        match self.other_host(PeerQuery { peer: query.peer }).await? {
+            Some(peer) => Call::Route(query).send(&self.control, peer).await,
+            None => self.routers.verdict(&query).await,
+        }
+    }
+
     /// Returns the containers of a peer, by default of this host
     pub(crate) async fn peer_containers(&self, query: PeerQuery) -> Result<Vec<Attachment>, ApiError> {
         let Some(peer) = self.other_host(query).await? else {
@@ -98,10 +105,14 @@ impl App {
                 to_json(all.map(|all| container_pages::page(all, after.as_ref())))
             }
             Ok(Call::AwaitPolicies(record)) => to_json(self.reporter.policies.await_record(record).await),
+            Ok(Call::AwaitLabels { host, version }) => {
+                to_json(self.reporter.policies.await_labels(host, version).await)
+            }
             Ok(Call::Forgeries) => to_json(Ok(self.reporter.policies.forgeries())),
             Ok(Call::Inventory { keys }) => to_json(Ok(self.reporter.policies.inventory(keys).await)),
             Ok(Call::BaseOfPolicy { policy }) => to_json(Ok(self.reporter.policies.base_of(&policy))),
             Ok(Call::ForgetNetwork { name }) => to_json(self.control.forget_network(name).await),
+            Ok(Call::Route(query)) => to_json(self.routers.verdict(&query).await),
             Ok(Call::Status) => to_json(self.reporter.peer_status().await),
             Err(_of_another_part) => match self.tracer.answer(call).await {
                 Some(answer) => answer,
