@@ -126,6 +126,12 @@ pub(crate) enum Command {
         #[command(subcommand)]
         command: IpamCommand,
     },
+    /// Lead containers to the networks behind some hosts, also with a fixed source address
+    #[command(after_help = crate::examples::ROUTE)]
+    Route {
+        #[command(subcommand)]
+        command: crate::route::RouteCommand,
+    },
     /// Print a strong password for a network
     #[command(after_help = GENKEY)]
     Genkey,
@@ -233,6 +239,23 @@ pub(crate) enum IpamCommand {
     /// Start the initial allocation of addresses among the hosts, and wait for its end
     #[command(after_help = IPAM)]
     Prime,
+    /// Reserve an address under a name, so that it can follow its workload to any host
+    #[command(after_help = IPAM)]
+    Reserve(crate::reservations::ReserveArgs),
+    /// End reservations, and free their addresses
+    #[command(after_help = IPAM)]
+    Release {
+        /// Names of the reservations
+        #[arg(value_name = "NAME", required = true, value_parser = crate::reservations::name)]
+        names: Vec<String>,
+    },
+    /// List the reserved addresses, and the containers that have them
+    #[command(after_help = IPAM)]
+    Reservations {
+        /// Output format
+        #[arg(long, short = 'o', value_enum, default_value_t = Format::Text)]
+        format: Format,
+    },
 }
 
 #[cfg(test)]

@@ -28,8 +28,8 @@ use crate::{docker, print, text};
 #[derive(Debug, Default, Args)]
 #[command(override_usage = "weavectl attach [OPTIONS] [ADDRESS]... <CONTAINER>")]
 pub(crate) struct AttachArgs {
-    /// Addresses: 10.32.1.1/24 for a specific address, net:10.2.1.0/24 for one of a subnet, net:NAME for one of a
-    /// network, net:default (or none) for one of the default subnet;
+    /// Addresses: 10.32.1.1/24 for a specific address, name:NAME for a reserved one, net:10.2.1.0/24 for one of a
+    /// subnet, net:NAME for one of a network, net:default (or none) for one of the default subnet;
     /// then the container: a process id, the path of a network namespace, a name from
     /// `ip netns`, or the name or id of a Docker container
     #[arg(value_name = "ADDRESS|CONTAINER", required = true, add = completion::containers_and_subnets())]
@@ -264,6 +264,7 @@ pub(crate) fn of_all_hosts(daemon: &Daemon) -> Result<OfAllHosts> {
                 container,
                 peer: Some(peer.clone()),
                 labels: None,
+                reservation: None,
             })),
             Err(error) => missing.push((peer, error.to_string())),
         }
@@ -293,7 +294,8 @@ pub(crate) fn use_ids_of_docker(names: &mut [api::NameEntry], daemon: &Daemon) {
 
 /// Prints the containers of the hosts that answer, and fails if there are other hosts
 fn list_all_hosts(args: &PsArgs, daemon: &Daemon) -> Result<()> {
-    let OfAllHosts { rows, missing } = of_all_hosts(daemon)?;
+    let OfAllHosts { mut rows, missing } = of_all_hosts(daemon)?;
+    crate::reservations::mark(&mut rows, daemon);
     print_rows(args, &rows)?;
     for (api::PeerRef { nickname, .. }, cause) in &missing {
         print::warning(&format!(
@@ -335,6 +337,7 @@ fn list_this_host(args: &PsArgs, daemon: &Daemon) -> Result<()> {
     if args.format != Format::Text || rows.iter().any(has_driver_id) {
         add_labels(&mut rows, daemon)?;
     }
+    crate::reservations::mark(&mut rows, daemon);
     print_rows(args, &rows)?;
     match missing.as_slice() {
         [] => Ok(()),
@@ -430,7 +433,7 @@ pub(crate) fn find_docker_container(
 /// Like [`split`], for addresses that may name networks
 fn addresses_and_container(args: &[String], daemon: &Daemon) -> Result<(AddressSpecs, ContainerSpec)> {
     let (addresses, container) = args.split_at(args.len().saturating_sub(1));
-    split(&[&crate::addresses::with_subnets(addresses, daemon)?, container].concat()).map_err(wrong_usage)
+    split(&[&crate::addresses::resolved(addresses, daemon)?, container].concat()).map_err(wrong_usage)
 }
 
 /// Splits `[ADDRESS]... CONTAINER`

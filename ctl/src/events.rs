@@ -157,6 +157,12 @@ fn snapshot(daemon: &Daemon) -> Result<Snapshot> {
     add_connections(&mut all, &daemon.call(&routes::CONNECTIONS)?);
     add_containers(&mut all, &daemon.call(&routes::CONTAINERS)?);
     add_problems(&mut all, &daemon.call(&routes::FULL_STATUS)?);
+    // An older weaved has neither.
+    add_reservations(&mut all, daemon.call(&routes::RESERVATIONS).unwrap_or_default());
+    add_routes(
+        &mut all,
+        daemon.call(&routes::ADVERTISED_ROUTES).unwrap_or_default(),
+    );
     Ok(with_weaved(all, "running"))
 }
 
@@ -265,6 +271,30 @@ fn add_containers(all: &mut Snapshot, containers: &[Attachment]) {
             ..State::from("attached")
         };
         (("container", container.container.to_string()), state)
+    }));
+}
+
+fn add_reservations(all: &mut Snapshot, reservations: Vec<api::Reservation>) {
+    all.extend(reservations.into_iter().map(|reservation| {
+        let state = State {
+            addresses: vec![reservation.address.into()],
+            author: reservation.holder.map(|_holder| reservation.host),
+            ..State::from(reservation.state.id())
+        };
+        (("reservation", reservation.name), state)
+    }));
+}
+
+fn add_routes(all: &mut Snapshot, routes: Vec<api::ListedRoute>) {
+    all.extend(routes.into_iter().map(|route| {
+        let state = State::from(if route.active.is_some() { "routed" } else { "down" });
+        (
+            ("route", route.to_string()),
+            State {
+                via: route.active,
+                ..state
+            },
+        )
     }));
 }
 

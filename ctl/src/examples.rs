@@ -17,9 +17,8 @@ EXIT STATUS:
 pub(crate) const LAUNCH: &str = "\
 weaved runs as a systemd service if systemd has a unit for it, and as a background process otherwise. \
 A flag takes precedence over /etc/weave/weave.conf. If neither sets them, the settings of the network stay as at the \
-last launch: address range, default subnet, IPv6 prefix, network name, password, port, DNS domain, MTU and peers. \
-Other options \
-have their defaults. \
+last launch: address range, default subnet, lease, --ipalloc-strict, IPv6 prefix, accepted routes, network name, \
+password, port, DNS domain, MTU and peers. Other options have their defaults. \
 weave-docker uses the flags of the last launch: if they differ, it is restarted, which closes connections through \
 the proxy. A port opened with -H closes at the next launch without it.
 
@@ -235,7 +234,20 @@ EXAMPLES:
 pub(crate) const IPAM: &str = "\
 EXAMPLES:
   weavectl ipam prime                  before the first container, if hosts start one after the other
+  weavectl ipam reserve db             then, on any host: weavectl attach name:db c1
+  weavectl ipam reserve db 10.32.0.200
+  weavectl ipam reservations
+  weavectl ipam release db
   weavectl status ipam";
+
+pub(crate) const ROUTE: &str = "\
+Advertise a route on several hosts for failover. Containers use it if --accept-routes of their host covers it.
+
+EXAMPLES:
+  weavectl route advertise 192.168.50.0/24
+  weavectl route advertise 0.0.0.0/0 --selector app=billing --source 192.168.50.100
+  weavectl route ls
+  weavectl route withdraw 192.168.50.0/24";
 
 pub(crate) const RMPEER: &str = "\
 A host releases its addresses with `weavectl reset`, and others use them as a last resort when it has been \

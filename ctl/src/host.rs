@@ -4,7 +4,7 @@ use anyhow::Result;
 use api::{ExposeRequest, HideRequest, routes};
 use clap::{ArgAction, Args};
 
-use crate::addresses::{or_default, specs, with_subnets};
+use crate::addresses::{or_default, resolved, specs};
 use crate::completion;
 use crate::containers::{ADDRESS_TIMEOUT, attached_for_warning, print_addresses};
 use crate::daemon::Daemon;
@@ -43,7 +43,7 @@ pub(crate) struct HideArgs {
 
 pub(crate) fn expose(args: &ExposeArgs, daemon: &Daemon) -> Result<()> {
     let request = ExposeRequest {
-        addresses: or_default(specs(&with_subnets(&args.addresses, daemon)?).map_err(wrong_usage)?)?,
+        addresses: or_default(specs(&resolved(&args.addresses, daemon)?).map_err(wrong_usage)?)?,
         name: args.name.clone(),
         masquerade: !args.without_masquerade,
         to: (!args.to.is_empty()).then(|| args.to.iter().copied().collect()),
@@ -60,7 +60,7 @@ pub(crate) fn expose(args: &ExposeArgs, daemon: &Daemon) -> Result<()> {
 
 pub(crate) fn hide(args: &HideArgs, daemon: &Daemon) -> Result<()> {
     let hidden = hide_addresses(
-        specs(&with_subnets(&args.addresses, daemon)?).map_err(wrong_usage)?,
+        specs(&resolved(&args.addresses, daemon)?).map_err(wrong_usage)?,
         daemon,
     )?;
     if hidden.is_empty() && !args.addresses.is_empty() {

@@ -52,6 +52,8 @@ mod policy;
 mod print;
 mod process;
 mod report;
+mod reservations;
+mod route;
 mod services;
 mod socket_test;
 mod status;
@@ -133,9 +135,13 @@ fn run(cli: Cli) -> Result<()> {
         Command::Detach(args) => containers::detach(&args, &daemon()?),
         Command::Expose(args) => host::expose(&args, &daemon()?),
         Command::Hide(args) => host::hide(&args, &daemon()?),
-        Command::Ipam {
-            command: IpamCommand::Prime,
-        } => ipam::prime(&daemon()?),
+        Command::Ipam { command } => match command {
+            IpamCommand::Prime => ipam::prime(&daemon()?),
+            IpamCommand::Reserve(args) => reservations::reserve(args, &daemon()?),
+            IpamCommand::Release { names } => reservations::release(names, &daemon()?),
+            IpamCommand::Reservations { format } => reservations::list(format, &daemon()?),
+        },
+        Command::Route { command } => route::run(command, &daemon()?),
         Command::Cni { command } => cni::run(&command, &cli.socket.socket),
         Command::Network { command } => network::run(command, &daemon()?),
         Command::Policy { command } => policy::run(command, &daemon()?),
@@ -145,7 +151,10 @@ fn run(cli: Cli) -> Result<()> {
         Command::DnsAdd(args) => names::add(&args, &daemon()?),
         Command::DnsRemove(args) => names::remove(&args, &daemon()?),
         Command::DnsLookup(args) => names::lookup(&args, &daemon()?),
-        Command::Run(args) => docker::run(&args),
+        Command::Run(mut args) => {
+            addresses::resolve_leading(&mut args.args, &cli.socket.socket)?;
+            docker::run(&args)
+        }
         Command::Env(args) => docker::env(&args),
         Command::Config(args) => launch::config(&args, &cli.socket.socket),
         Command::DnsArgs => docker::dns_args(&daemon()?),

@@ -37,7 +37,7 @@ pub(crate) use policies::{Policies, Verdict};
 pub(crate) use report::*;
 pub(crate) use settings::{Setting, SettingsTable};
 pub(crate) use status::*;
-use table::Table;
+pub(crate) use table::Table;
 pub(crate) use top::Top;
 pub(crate) use trace::Trace;
 

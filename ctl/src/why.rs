@@ -1,5 +1,7 @@
 //! `why`: whether a container reaches another one, and the cause if it does not.
 
+mod floating;
+
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
 use std::time::Duration;
@@ -103,6 +105,9 @@ pub(crate) fn why(args: &WhyArgs, daemon: &Daemon) -> Result<()> {
         .context(CannotTell);
     }
     let daemon = daemon.with_timeout(TIMEOUT)?;
+    if floating::explain(args, &daemon)? {
+        return Ok(());
+    }
     if args
         .port
         .is_some_and(|(protocol, _port)| protocol != PortProtocol::Tcp)

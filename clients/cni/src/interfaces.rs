@@ -123,6 +123,8 @@ fn add(config: &Config, weaved: &Weaved, ipam: Ipam<'_>) -> Result<Value, Failur
         }
     });
     let Some(given) = given? else {
+        let config = &mut config.clone();
+        config.resolve_reservations(&variable, || weaved.get(&routes::RESERVATIONS))?;
         let subnet = weaved.default_subnet(config.needs_default_subnet(&variable))?;
         return connect(config, weaved, &config.request(&variable, subnet)?, None);
     };

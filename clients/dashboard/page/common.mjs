@@ -40,6 +40,8 @@
  * @property {string[]} trusted_subnets
  * @property {string | null} range
  * @property {Record<string, string[]>} networks The subnets of each network of Docker and podman
+ * @property {{name: string, address: string, state: string, host: {nickname: string}}[]} reservations
+ * @property {{prefix: string, source: string | null, active: {nickname: string} | null}[]} routes
  */
 
 /**

@@ -44,6 +44,8 @@ export function showOverview(settings, hosts) {
     Encryption: settings && encryption(settings),
     "Address range": settings && (settings.range ? use(settings.range, hosts) : "no allocation"),
     Networks: settings && networks(settings),
+    Reservations: settings && reservations(settings),
+    Routes: settings && routes(settings),
     Versions: versions(hosts),
   };
   const shown = Object.entries(facts).filter(([, text]) => text);
@@ -62,8 +64,30 @@ export function showUpdated(age) {
 
 /** @param {Settings} settings */
 function networks(settings) {
+  return firstOf(Object.entries(settings.networks).map(([name, subnets]) => `${name} (${subnets.join(", ")})`));
+}
+
+/** @param {Settings} settings */
+function reservations(settings) {
+  const all = settings.reservations.map(({ name, address, state, host }) => {
+    const place = state === "free" ? state : `${state} on ${host.nickname}`;
+    return `${name} (${address.split("/")[0]}, ${place})`;
+  });
+  return firstOf(all);
+}
+
+/** @param {Settings} settings */
+function routes(settings) {
+  const all = settings.routes.map(({ prefix, source, active }) => {
+    const router = active ? `through ${active.nickname}` : "no router";
+    return source ? `${prefix} (as ${source}, ${router})` : `${prefix} (${router})`;
+  });
+  return firstOf(all);
+}
+
+/** @param {string[]} all */
+function firstOf(all) {
   const most = 6;
-  const all = Object.entries(settings.networks).map(([name, subnets]) => `${name} (${subnets.join(", ")})`);
   const more = all.length > most ? ` and ${all.length - most} more` : "";
   return all.slice(0, most).join(", ") + more;
 }

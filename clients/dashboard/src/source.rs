@@ -53,6 +53,10 @@ pub struct Settings {
     pub range: Option<Ipv4Network>,
     /// The networks of Docker and podman with subnets of their own, by their names
     pub networks: BTreeMap<String, Vec<Ipv4Network>>,
+    /// The reserved addresses
+    pub reservations: Vec<api::Reservation>,
+    /// The advertised routes
+    pub routes: Vec<api::ListedRoute>,
 }
 
 impl Source for Client {
@@ -95,6 +99,8 @@ impl Source for Client {
             .flat_map(|listed| listed.hosts)
             .filter(|host| !host.removed && !host.network.subnets.is_empty());
         Some(Settings {
+            reservations: self.call(&routes::RESERVATIONS).await.unwrap_or_default(),
+            routes: self.call(&routes::ADVERTISED_ROUTES).await.unwrap_or_default(),
             networks: present
                 .map(|host| (host.network.name, host.network.subnets))
                 .collect(),

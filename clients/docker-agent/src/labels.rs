@@ -1,6 +1,7 @@
 //! The labels of containers, by which network policies select them.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::{ContainerSpec, LabelChange, LabelWriter, Labels, routes};
@@ -9,6 +10,7 @@ use docker::plugin::Join;
 use model::ContainerId;
 use serde::Deserialize;
 use serde_json::json;
+use tokio::sync::OnceCell;
 
 use crate::dockerd::{Dockerd, percent_encoded};
 use crate::images::Images;
@@ -61,7 +63,7 @@ pub(crate) async fn send_before_start(
     docker: &Dockerd,
     images: &Images,
     key: &ContainerId,
-    join: &Join,
+    join: &Joiner,
 ) {
     if !weaved.call(&routes::NEEDS_LABELS).await.unwrap_or_default() {
         return;
@@ -85,8 +87,31 @@ pub(crate) struct Joining {
     pub(crate) network: String,
 }
 
+/// A join, whose steps share one question to Docker about its container
+#[derive(Debug, Clone)]
+pub(crate) struct Joiner {
+    pub(crate) call: Join,
+    answer: Arc<OnceCell<Option<Joining>>>,
+}
+
+impl Joiner {
+    pub(crate) fn new(call: Join) -> Self {
+        Self {
+            call,
+            answer: Arc::default(),
+        }
+    }
+
+    pub(crate) async fn names(&self, docker: &Dockerd) -> Option<&Joining> {
+        self.answer
+            .get_or_init(|| joining(docker, &self.call))
+            .await
+            .as_ref()
+    }
+}
+
 /// The inspection of a container waits until its start is complete; that of its network, and the list, do not
-pub(crate) async fn joining(docker: &Dockerd, join: &Join) -> Option<Joining> {
+async fn joining(docker: &Dockerd, join: &Join) -> Option<Joining> {
     #[derive(Deserialize)]
     #[serde(rename_all = "PascalCase")]
     struct Network {
@@ -115,7 +140,7 @@ pub(crate) async fn joining(docker: &Dockerd, join: &Join) -> Option<Joining> {
 }
 
 /// Returns Docker's name of the container that joins, and the container
-pub(crate) async fn of_joining(docker: &Dockerd, join: &Join) -> Option<(String, Labeled)> {
+pub(crate) async fn of_joining(docker: &Dockerd, join: &Joiner) -> Option<(String, Labeled)> {
     #[derive(Deserialize)]
     #[serde(rename_all = "PascalCase")]
     struct Listed {
@@ -123,7 +148,7 @@ pub(crate) async fn of_joining(docker: &Dockerd, join: &Join) -> Option<(String,
         #[serde(flatten)]
         container: Labeled,
     }
-    let name = joining(docker, join).await?.container;
+    let name = join.names(docker).await?.container.clone();
     // The filter is a regular expression, and also matches longer names.
     let filters = percent_encoded(&json!({"name": [name]}).to_string());
     let listed: Vec<Listed> = docker

@@ -11,7 +11,7 @@ use crate::state::absent_is_ok;
 
 const SYSCTLS: &str = "/proc/sys";
 
-/// Lowest limits of the neighbor tables, as `-NAME = VALUE` on each line
+/// Lowest limits of the neighbor tables and of the backlog, as `-NAME = VALUE` on each line
 const LIMITS: &str = include_str!("../../../packaging/host/usr/lib/sysctl.d/20-weave.conf");
 
 /// The node's directory for rules of udev, which reads it again by itself

@@ -12,6 +12,7 @@
 mod admission;
 mod advice;
 mod agreement;
+mod annotations;
 mod api_server;
 mod cluster;
 mod cni_files;
@@ -175,6 +176,7 @@ async fn run() -> Result<()> {
         never = local::run(&agent) => match never {},
         never = advice::run(&agent) => match never {},
         never = policies::run(&agent, api.clone()) => match never {},
+        never = annotations::pods::run(&agent, api.clone()) => match never {},
         never = pod_list::run(&agent, api.clone()) => match never {},
         never = cluster::run(&agent, api) => match never {},
     }

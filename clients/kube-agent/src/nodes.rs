@@ -15,6 +15,7 @@ use kube::runtime::{WatchStreamExt as _, watcher};
 use tokio::sync::watch;
 
 use crate::agreement::Membership;
+use crate::annotations;
 use crate::api_server::WATCH_TIMEOUT;
 use crate::cluster::conditions;
 
@@ -55,6 +56,8 @@ pub(crate) struct Node {
     pub(crate) confirms_move: Option<bool>,
     /// The annotation of its own weave-kube
     pub(crate) membership: Option<Membership>,
+    /// The annotation with the routes that it advertises
+    pub(crate) routes: Option<String>,
 }
 
 /// Nodes by name
@@ -155,6 +158,7 @@ fn reduce(node: v1::Node) -> (String, Node) {
         .and_then(|labels| labels.get(MOVED_LABEL));
     let reduced = Node {
         membership: Membership::of_node(&node.metadata),
+        routes: annotations::value(&node.metadata, annotations::ROUTES).map(str::to_owned),
         uid: node.metadata.uid.unwrap_or_default(),
         address: address("InternalIP").or_else(|| address("ExternalIP")),
         runtime: status

@@ -38,6 +38,7 @@ pub(crate) enum Reason {
     ClusterUnread,
     /// The plugin portmap is missing
     NoHostPorts,
+    RouteRefused,
 }
 
 impl Reason {
@@ -54,6 +55,7 @@ impl Reason {
             Self::PodRangeDiffers | Self::ProxyGoesByNode | Self::Ipv6RangeDiffers => {
                 Some("WeavePodRangeDiffers")
             }
+            Self::RouteRefused => Some("WeaveRouteRefused"),
             Self::OnlyIpv4 => Some("WeaveOnlyIPv4"),
             Self::NoHostPorts => Some("WeaveNoHostPorts"),
         }

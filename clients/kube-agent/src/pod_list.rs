@@ -23,12 +23,12 @@ const INTERVAL_PER_NODE: Duration = Duration::from_millis(300);
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-struct PodSpec {
+pub(crate) struct PodSpec {
     node_name: String,
     host_network: bool,
 }
 
-type ListedPod = Object<PodSpec, PodStatus>;
+pub(crate) type ListedPod = Object<PodSpec, PodStatus>;
 
 pub(crate) async fn run(agent: &Agent, api: kube::Client) -> Infallible {
     let pods = Api::<ListedPod>::all_with(api, &ApiResource::erase::<Pod>(&()));

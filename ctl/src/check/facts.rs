@@ -144,14 +144,17 @@ impl Facts {
         let agent = find_agent(daemon.socket());
         let dns = status.as_ref().and_then(|status| status.dns.as_ref());
         let disk = file_system(state.as_deref().unwrap_or(options::DEFAULT_STATE_DIR));
+        let mut containers = list(responding, &routes::CONTAINERS);
+        let mut neighbors = neighbors(daemon, &connections);
+        leave_out_muted(&mut containers, &mut neighbors, responding);
         Self {
             problems,
             no_status,
             is_hanging,
-            neighbors: neighbors(daemon, &connections),
+            neighbors,
             offloads: offloads(daemon, &connections),
             connections,
-            containers: list(responding, &routes::CONTAINERS),
+            containers,
             policy_gaps: list(responding, &routes::POLICY_GAPS),
             ipv6: responding.and_then(Daemon::ipv6),
             broadcast_rate: responding.and_then(broadcast_rate),
@@ -322,6 +325,28 @@ fn overlapping_route(status: Option<&StatusReport>) -> Option<(Ipv4Network, Stri
 /// Returns the number of received UDP datagrams with a wrong checksum
 fn checksum_errors() -> u64 {
     counter("/proc/net/snmp", "Udp:", "InCsumErrors")
+}
+
+/// A muted container still lists the address and the MAC address that its replacement has, but is no duplicate
+fn leave_out_muted(own: &mut Vec<Attachment>, neighbors: &mut [Neighbor], daemon: Option<&Daemon>) {
+    let muted = list(daemon, &routes::MUTED_INTERFACES);
+    own.retain(|container| {
+        container
+            .host_interface
+            .as_ref()
+            .is_none_or(|device| !muted.contains(device))
+    });
+    for reservation in list(daemon, &routes::RESERVATIONS) {
+        let has_it = |container: &Attachment| {
+            let mut addresses = container.addresses.iter();
+            addresses.any(|address| address.ip() == reservation.address.ip())
+        };
+        for neighbor in &mut *neighbors {
+            if neighbor.peer.name != reservation.host.name {
+                neighbor.containers.retain(|container| !has_it(container));
+            }
+        }
+    }
 }
 
 /// Asks neighbors for their status and their containers; leaves out neighbors that do not respond

@@ -14,7 +14,9 @@ pub(crate) const GROUPS: [(&str, &[&str]); 7] = [
     ),
     (
         "Network commands",
-        &["connect", "forget", "rmpeer", "ipam", "genkey", "password"],
+        &[
+            "connect", "forget", "rmpeer", "ipam", "route", "genkey", "password",
+        ],
     ),
     (
         "Container commands",

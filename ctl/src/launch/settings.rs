@@ -14,7 +14,8 @@ use super::docker_settings::{Docker, Variables};
 use super::record::{FILE_FLAGS, Record};
 
 /// Settings of the network, which stay when a later launch omits them; weaved itself stores the peers
-const KEPT: [&str; 11] = [
+const KEPT: [&str; 12] = [
+    "accept-routes",
     "ipalloc-range",
     "ipalloc-default-subnet",
     "ipalloc-lease",

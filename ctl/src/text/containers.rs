@@ -20,6 +20,15 @@ pub(crate) struct ContainerRow {
     /// None for a pod, and for a container of another host
     #[serde(flatten)]
     pub(crate) labels: Option<RowLabels>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) reservation: Option<RowReservation>,
+}
+
+/// The reservation of one of its addresses
+#[derive(Debug, Serialize)]
+pub(crate) struct RowReservation {
+    pub(crate) name: String,
+    pub(crate) muted: bool,
 }
 
 /// The labels of a container
@@ -65,6 +74,7 @@ impl From<Attachment> for ContainerRow {
             container,
             peer: None,
             labels: None,
+            reservation: None,
         }
     }
 }
@@ -111,6 +121,12 @@ impl Display for Containers<'_> {
             if rows.iter().any(|row| row.labels.is_some()) {
                 column("LABELS", |row| row.labels.as_ref().map(RowLabels::text));
             }
+        }
+        if rows.iter().any(|row| row.reservation.is_some()) {
+            column("RESERVATION", |row| {
+                let RowReservation { name, muted } = row.reservation.as_ref()?;
+                Some(clean(name) + if *muted { " (muted)" } else { "" })
+            });
         }
         write!(f, "{table}")
     }

@@ -17,7 +17,18 @@ impl Display for Flows<'_> {
             .iter()
             .filter_map(|container| Some((container.host_interface.as_ref()?.as_str(), container.title())));
         let names = names.collect();
-        flows.iter().try_for_each(|flow| line(f, flow, &names))
+        // Hundreds of these cover the addresses that nobody asks for, and would hide all others.
+        let is_filler = |staged: &StagedFlow| {
+            staged.flow.packets == 0
+                && staged
+                    .stage
+                    .as_ref()
+                    .is_some_and(|stage| stage.starts_with("target"))
+        };
+        flows
+            .iter()
+            .filter(|flow| !is_filler(flow))
+            .try_for_each(|flow| line(f, flow, &names))
     }
 }
 

@@ -4,13 +4,13 @@ use api::{ContainerSpec, ErrorKind, NameRequest, RenameRequest, routes};
 use api_client::ClientError;
 use docker::connected::Connected;
 use docker::names::alias_in_domain;
-use docker::plugin::Join;
 use model::ContainerId;
 
 use super::DockerWatcher;
 use crate::container::Container;
 use crate::dockerd::DockerError;
 use crate::endpoint_cache::DockerNames;
+use crate::labels::Joiner;
 use crate::weaved::user_message;
 
 impl DockerWatcher {
@@ -122,8 +122,9 @@ impl DockerWatcher {
     }
 
     /// Adds the names of a container that is about to start, as far as an earlier inspection has them
-    pub(crate) async fn name_joining(&self, key: &ContainerId, join: &Join) -> Option<()> {
-        let joining = crate::labels::joining(&self.docker, join).await?;
+    pub(crate) async fn name_joining(&self, key: &ContainerId, joiner: &Joiner) -> Option<()> {
+        let join = &joiner.call;
+        let joining = joiner.names(&self.docker).await?;
         let container = self.cache.inspection(&joining.container)?;
         // A running container joins by `docker network connect`, whose aliases no inspection has yet.
         if container.netns() == join.sandbox_key {

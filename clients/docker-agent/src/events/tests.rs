@@ -189,7 +189,7 @@ async fn names_follow_a_start_only_if_the_early_ones_have_failed_or_changed() {
         watcher.cache.remember_inspection(&early);
         watcher.store(early.connected_to("n2").unwrap(), &key);
         let join = json!({"NetworkID": "n2", "EndpointID": "e2", "SandboxKey": "/run/docker/netns/2"});
-        let join = serde_json::from_value(join).unwrap();
+        let join = crate::labels::Joiner::new(serde_json::from_value(join).unwrap());
         watcher.name_joining(&key, &join).await.unwrap();
         assert_eq!(next_name(&mut weaved).await[2], "a2.weave.local");
         while weaved.try_recv().is_ok() {}

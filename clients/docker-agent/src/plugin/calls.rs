@@ -29,6 +29,7 @@ use crate::endpoint_cache::{Endpoint, EndpointCache};
 use crate::events::DockerWatcher;
 use crate::failed_starts::Phase;
 use crate::images::Images;
+use crate::labels::Joiner;
 use crate::last_addresses::{Deferred, LastAddress, exactly};
 use crate::owners::LiveEndpoint;
 use crate::removals::Removal;
@@ -352,7 +353,8 @@ impl Driver {
 
     async fn join(&self, body: &[u8]) -> Result<Response<Body>, CallError> {
         let call: Join = parse_request(body)?;
-        self.confirm_owner(&call).await?;
+        let joiner = Joiner::new(call.clone());
+        self.confirm_owner(&joiner).await?;
         let Some(endpoint) = self.cache.get(&call.endpoint_id) else {
             return Err(CallError::Unknown(call.endpoint_id));
         };
@@ -362,12 +364,13 @@ impl Driver {
         let labels = async {
             if !endpoint.by_proxy {
                 let key = &endpoint.container;
-                crate::labels::send_before_start(&self.weaved, &self.docker, &self.images, key, &call).await;
+                crate::labels::send_before_start(&self.weaved, &self.docker, &self.images, key, &joiner)
+                    .await;
             }
         };
         tokio::join!(labels, self.make_room(&endpoint.container, &call.sandbox_key));
         // A newer Docker waits for the rest of the setup, so the names can follow while it moves the interface.
-        let mut names = Some(self.names_before_start(&endpoint, &call));
+        let mut names = Some(self.names_before_start(&endpoint, &joiner));
         if let Some(names) = names.take_if(|_names| !self.docker.joins_existing_namespaces()) {
             names.await;
         }
@@ -375,7 +378,7 @@ impl Driver {
             .cache
             .hosts_path(&endpoint.container)
             .filter(|_| self.settings.rewrite_hosts);
-        let multicast = endpoint.multicast && self.takes_multicast_route(&endpoint, &call).await;
+        let multicast = endpoint.multicast && self.takes_multicast_route(&endpoint, &joiner).await;
         // Before Linux 6.2 a rename takes the interface down, and Docker's route with it.
         let adds_route_later = endpoint.naming == InterfaceNaming::Primary;
         let interface_to_complete = MovedInterface {
@@ -411,14 +414,14 @@ impl Driver {
     }
 
     /// Returns the work that gives a container its names; the event of its connection makes up for a failure
-    fn names_before_start(&self, endpoint: &Endpoint, call: &Join) -> impl Future<Output = ()> + use<> {
+    fn names_before_start(&self, endpoint: &Endpoint, joiner: &Joiner) -> impl Future<Output = ()> + use<> {
         let is_needed = !endpoint.by_proxy && self.cache.last_addresses.is_docker_ready();
         let names = self.names.clone().filter(|_names| is_needed);
         let key = endpoint.container.clone();
-        let call = call.clone();
+        let joiner = joiner.clone();
         async move {
             if let Some(names) = names {
-                let naming = names.name_joining(&key, &call);
+                let naming = names.name_joining(&key, &joiner);
                 let _otherwise_after_the_start = tokio::time::timeout(crate::labels::TIMEOUT, naming).await;
             }
         }

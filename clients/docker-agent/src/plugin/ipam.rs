@@ -132,6 +132,8 @@ impl Driver {
             .flat_map(|listed| &listed.hosts)
             .filter(|host| !host.removed);
         taken.extend(present.flat_map(|host| &host.network.reserved));
+        let reservations = self.weaved.call(&routes::RESERVATIONS).await.unwrap_or_default();
+        taken.extend(reservations.iter().map(|reservation| reservation.address.ip()));
         let mut addresses = Vec::from_iter(candidates(
             pool.allocation_range(),
             &status.router.name.to_string(),

@@ -6,12 +6,11 @@ use std::time::Duration;
 
 use api::{JoinRequest, routes};
 use api_client::Client;
-use docker::plugin::Join;
 use tokio::time::sleep;
 
 use super::Driver;
 use crate::endpoint_cache::{Endpoint, EndpointCache, MulticastChoice, MulticastSuccessor};
-use crate::labels;
+use crate::labels::{self, Joiner};
 use crate::weaved::user_message;
 
 /// Delay before the change: when a container ends, Docker removes all its interfaces, and no change is necessary
@@ -19,8 +18,9 @@ const DELAY: Duration = Duration::from_millis(250);
 
 impl Driver {
     /// Returns true if the interface that joins gets the multicast route of its container
-    pub(super) async fn takes_multicast_route(&self, endpoint: &Endpoint, call: &Join) -> bool {
-        let choice = self.multicast_choice(endpoint, call).await;
+    pub(super) async fn takes_multicast_route(&self, endpoint: &Endpoint, joiner: &Joiner) -> bool {
+        let call = &joiner.call;
+        let choice = self.multicast_choice(endpoint, joiner).await;
         self.cache.add_multicast_interface(
             &call.endpoint_id,
             &call.sandbox_key,
@@ -29,14 +29,14 @@ impl Driver {
         )
     }
 
-    async fn multicast_choice(&self, endpoint: &Endpoint, call: &Join) -> Option<MulticastChoice> {
+    async fn multicast_choice(&self, endpoint: &Endpoint, joiner: &Joiner) -> Option<MulticastChoice> {
         let records = &self.cache.records;
         // Most starts end here, without a question to Docker.
         if records
             .get()
             .multicast
             .values()
-            .all(|choice| choice.network.as_ref() == Some(&call.network_id))
+            .all(|choice| choice.network.as_ref() == Some(&joiner.call.network_id))
         {
             return None;
         }
@@ -47,7 +47,7 @@ impl Driver {
                 self.cache.last_addresses.container_with(address)?
             }
             _ => {
-                let joining = tokio::time::timeout(labels::TIMEOUT, labels::joining(&self.docker, call))
+                let joining = tokio::time::timeout(labels::TIMEOUT, joiner.names(&self.docker))
                     .await
                     .ok()??;
                 self.cache.inspection(&joining.container)?.id().to_owned()

@@ -12,7 +12,7 @@ use model::ContainerId;
 
 use super::calls::{CallError, Driver};
 use crate::endpoint_cache::Endpoint;
-use crate::labels::{self, TIMEOUT};
+use crate::labels::{self, Joiner, TIMEOUT};
 use crate::last_addresses::Deferred;
 use crate::owners::{LiveEndpoint, Owner};
 
@@ -127,7 +127,8 @@ impl Driver {
     }
 
     /// Asks Docker whose endpoint joins, and corrects a wrong guess
-    pub(super) async fn confirm_owner(&self, call: &Join) -> Result<(), CallError> {
+    pub(super) async fn confirm_owner(&self, joiner: &Joiner) -> Result<(), CallError> {
+        let call = &joiner.call;
         let Some(guess) = self.guesses.lock().get(&call.endpoint_id).cloned() else {
             return Ok(());
         };
@@ -136,7 +137,7 @@ impl Driver {
                 "another container has the same driver options; start this one again".to_owned(),
             )
         };
-        match tokio::time::timeout(TIMEOUT, labels::of_joining(&self.docker, call))
+        match tokio::time::timeout(TIMEOUT, labels::of_joining(&self.docker, joiner))
             .await
             .ok()
             .flatten()

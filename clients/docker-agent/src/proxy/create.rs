@@ -123,6 +123,15 @@ async fn resolve_addresses(shared: &Shared, connect: &mut Connect) -> Result<(),
             .collect();
         connect.addresses = resolved?.join(" ");
     }
+    let words = connect.addresses.split_whitespace();
+    if words.clone().any(|word| api::named_reservation(word).is_some()) {
+        let reservations = shared.policies.weaved().call(&api::routes::RESERVATIONS).await;
+        let reservations = reservations.map_err(|error| crate::weaved::user_message(&error))?;
+        let resolved: Result<Vec<_>, _> = words
+            .map(|word| api::with_reserved_address(word, &reservations))
+            .collect();
+        connect.addresses = resolved?.join(" ");
+    }
     specs(&connect.addresses)
         .map(drop)
         .map_err(|error| error.to_string())

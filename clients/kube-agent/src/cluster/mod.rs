@@ -17,6 +17,7 @@ pub(crate) use self::events::recorder;
 use self::events::{Events, reference};
 use crate::Agent;
 use crate::agreement::{self, Membership};
+use crate::annotations::{self, Collector};
 use crate::nodes::{Node, Nodes};
 use crate::record::{Record, Stored};
 use crate::registry::{Entry, Registry, reachable};
@@ -52,6 +53,7 @@ struct Cluster<'a> {
     api: kube::Client,
     events: Events,
     done: Done,
+    collector: Collector,
 }
 
 pub(crate) async fn run(agent: &Agent, api: kube::Client) -> Infallible {
@@ -61,6 +63,7 @@ pub(crate) async fn run(agent: &Agent, api: kube::Client) -> Infallible {
         api,
         events,
         done: Done::default(),
+        collector: Collector::default(),
     };
     let mut refreshed = Instant::now();
     let mut last_failure = None;
@@ -114,8 +117,12 @@ impl Cluster<'_> {
         };
         let is_leader = leader(&nodes, ipam) == Some(&entry.node);
         let recorded = self.record(&nodes, is_leader).await;
+        annotations::follow_routes(agent, entry.peer, own.routes.as_deref()).await;
         let reclaimed = match is_leader {
-            true => self.reclaim(&nodes, ipam).await,
+            true => self
+                .reclaim(&nodes, ipam)
+                .await
+                .and(self.collector.collect(&agent.weaved, &self.api).await),
             false => Ok(()),
         };
         announced

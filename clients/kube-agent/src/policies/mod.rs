@@ -20,6 +20,7 @@ use tokio::sync::{Mutex, Notify, watch};
 use tokio::time::{Instant, sleep};
 
 use self::mirror::Mirror;
+pub(crate) use self::objects::MIRROR;
 use self::objects::{Change, Kind};
 use crate::supervisor::Run;
 use crate::{Agent, api_server};

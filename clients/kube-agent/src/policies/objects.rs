@@ -20,7 +20,7 @@ use crate::api_server::{PodStatus, WATCH_TIMEOUT};
 const PAGE: u32 = 200;
 
 /// Annotation of a mirror pod with the uid that the runtime knows
-const MIRROR: &str = "kubernetes.io/config.mirror";
+pub(crate) const MIRROR: &str = "kubernetes.io/config.mirror";
 
 /// Kind of an object, with the first part of its key
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
