@@ -52,6 +52,7 @@ fn host_state(text: &mut String, host: &Host) {
         &["ip", "-d", "address"][..],
         // Without the thousands of an ordinary host
         &["sh", "-c", "ip route | grep -v vpn0"],
+        &["sh", "-c", "ip -4 rule; ip -6 rule"],
         &["ip", "-s", "neighbor"],
     ] {
         section(

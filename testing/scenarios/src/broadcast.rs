@@ -96,7 +96,24 @@ fn everybody_hears(lab: &mut Lab, sites: &[Site]) -> Result<()> {
         .collect::<Result<Vec<_>>>()?;
     stations.push(Station::of(&sites[0].host, &second, address)?);
 
+    // A join takes a moment to reach the other hosts, so these sockets keep the group throughout.
+    let members = stations.iter().map(|station| {
+        Ear::open(station.namespace(), PORT + 1)?.join(station.namespace(), GROUP, station.address)
+    });
+    let members = members.collect::<Result<Vec<_>>>()?;
     for speaker in &stations {
+        for member in &members {
+            let word = vec![Vec::from(speaker.address.octets())];
+            wait_until("the group has its members", PATIENCE, || {
+                speak(
+                    speaker.namespace(),
+                    speaker.address,
+                    SocketAddrV4::new(GROUP, PORT + 1),
+                    &word,
+                )?;
+                Ok(member.heard(0, Duration::from_millis(10))?.contains(&word[0]))
+            })?;
+        }
         each_hears_once(lab, &stations, speaker)?;
     }
     arp_finds_everybody(&stations)?;

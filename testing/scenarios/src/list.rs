@@ -63,6 +63,7 @@ const DEFAULT: &[Scenario] = &[
     crate::datapath::services::SCENARIO,
     crate::datapath::slow_path::SCENARIO,
     broadcast::IN_A_MESH,
+    crate::steering::IN_A_MESH,
     mtu::BY_FASTDP,
     mtu::BY_THE_SLEEVE,
     mtu::ON_A_BRIDGE,
@@ -72,6 +73,8 @@ const DEFAULT: &[Scenario] = &[
     crate::underlays::restarts::BESIDE_A_STOPPED_PEER,
     crate::underlays::restarts::OF_THE_SLEEVE,
     nat::SCENARIO,
+    crate::moves::reservations::SCENARIO,
+    crate::moves::routes::SCENARIO,
     addresses::chosen::SCENARIO,
     addresses::several::SCENARIO,
     addresses::first::SCENARIO,
@@ -163,10 +166,12 @@ const WITH_DOCKER: &[Scenario] = &[
 const UPGRADES: &[Scenario] = &[
     upgrade::ENCRYPTED,
     crate::policies::earlier_release::SCENARIO,
+    crate::policies::labels::OLDER_RELAY,
     crate::ipv6::changes::EARLIER_RELEASE,
     crate::kubernetes::upgrade::SCENARIO,
     crate::kubernetes::prefix::SCENARIO,
     direct::OLD_HOST,
+    crate::steering::upgrade::SCENARIO,
     upgrade::SCENARIO,
     upgrade::every_feature::SCENARIO,
     docker::joint_upgrade::SCENARIO,
@@ -187,6 +192,8 @@ const CLUSTERS: &[Scenario] = &[
     crate::kubernetes::lost_endpoint::SCENARIO,
     crate::kubernetes::restored_etcd::SCENARIO,
     crate::kubernetes::runtimes::SCENARIO,
+    crate::kubernetes::moves::RESERVATIONS,
+    crate::kubernetes::moves::EGRESS,
 ];
 
 const MANIFESTS: &[Scenario] = &[
@@ -235,6 +242,10 @@ const NEWEST_DOCKER: &[Scenario] = &[
     docker::recovery::SCENARIO,
     docker::renamed::SCENARIO,
     docker::new_networks::SCENARIO,
+    crate::moves::redis::SCENARIO,
+    crate::moves::redis::ENCRYPTED,
+    crate::moves::nginx::SCENARIO,
+    crate::moves::nginx::ENCRYPTED,
     docker::plain_compose::SCENARIO,
 ];
 
@@ -266,6 +277,7 @@ const DATAPATH: &[Scenario] = &[
     crate::policies::agreement::SAMPLE,
     crate::policies::hosts::SCENARIO,
     crate::policies::lapses::SCENARIO,
+    crate::policies::labels::MANY_HOSTS,
     crate::ipv6::changes::PREFIXES,
     crate::ipv6::gateway::SCENARIO,
     crate::ipv6::paths::SCENARIO,
@@ -273,6 +285,9 @@ const DATAPATH: &[Scenario] = &[
     lossy_wire::BY_THE_SLEEVE,
     broadcast::IN_THE_LINE,
     broadcast::BY_THE_SLEEVE,
+    crate::steering::BY_RELAYS,
+    crate::steering::ENCRYPTED,
+    crate::steering::MIXED,
     lossy_wire::BY_FASTDP,
     stranger::PASSWORD,
     stranger::TRUSTED,
@@ -280,6 +295,8 @@ const DATAPATH: &[Scenario] = &[
     stranger::FLOOD,
     stranger::MOVED,
     direct::ENCRYPTED,
+    crate::moves::reservations::ENCRYPTED,
+    crate::moves::routes::ENCRYPTED,
     crate::datapath::many::SCENARIO,
     bridge::ONE_HOST,
 ];

@@ -11,12 +11,13 @@ use crate::suite::Suite;
 use crate::{cni_callers, kubernetes, newest, nft_versions, package, previous, python, systems};
 
 const CHROMIUM: Needed = ("chromium", "chromium", "opens the dashboard");
+const REDIS: Needed = ("redis-server", "redis-server", "moves with its address");
 
 /// A real web server and its load
 const NEEDED_FOR_HTTP: &[Needed] = &[("nginx", "nginx", "serves HTTP"), ("wrk", "wrk", "calls it")];
 
-/// The only scenario about upgrades that needs no earlier release than the last one
-const UPGRADE_FROM_LATEST: &str = "upgrade-of-flows";
+/// The scenarios about upgrades that need only weaved and weavectl of the last release
+const UPGRADES_FROM_LATEST: [&str; 3] = ["upgrade-of-flows", "upgrade-steering", "upgrade-policy-labels"];
 
 /// Provides the downloads of the default run, which need no build of the lab to be known
 pub(crate) fn download_usual() -> Result<()> {
@@ -45,10 +46,10 @@ pub(crate) fn provide(names: &[String], suite: Suite) -> Result<()> {
     newest::docker(suite)?;
     let has_earlier_upgrade = names
         .iter()
-        .any(|name| name.contains("upgrade") && name != UPGRADE_FROM_LATEST);
+        .any(|name| name.contains("upgrade") && !UPGRADES_FROM_LATEST.contains(&name.as_str()));
     if has_earlier_upgrade || has(&["address-cures-of-a-split"]) {
         previous::programs(releases::ALL)?;
-    } else if has(&[UPGRADE_FROM_LATEST]) {
+    } else if has(&UPGRADES_FROM_LATEST) {
         previous::latest_daemon()?;
     }
     if has(&["package", "docker-image"]) {
@@ -67,7 +68,10 @@ pub(crate) fn provide(names: &[String], suite: Suite) -> Result<()> {
     if has(&["cni-callers", "podman", "docker-ways", "kubernetes-gc"]) {
         cni_callers::download()?;
     }
-    if has(&["kubernetes-pools"]) {
+    if has(&["docker-reserved-redis"]) {
+        setup_only(&[REDIS])?;
+    }
+    if has(&["kubernetes-pools", "docker-egress-nginx"]) {
         setup_only(NEEDED_FOR_HTTP)?;
     }
     if has(&["kubernetes-stock-kernel"]) {

@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, ensure};
 use nix::errno::Errno;
 use nix::ifaddrs::getifaddrs;
 use nix::sys::socket::{
-    AddressFamily, MsgFlags, SockFlag, SockType, bind, send, setsockopt, socket, sockopt,
+    AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType, bind, recv, send, setsockopt, socket, sockopt,
 };
 
 use crate::namespace::Namespace;
@@ -51,6 +51,37 @@ impl Injector {
                 Err(error) => return Err(error).context("cannot send a frame"),
             }
         }
+    }
+}
+
+/// A raw socket that keeps all frames of a namespace; unlike a capture, it has them as soon as they have arrived
+#[derive(Debug)]
+pub struct Eavesdropper(OwnedFd);
+
+impl Eavesdropper {
+    /// Opens the socket
+    pub fn open(namespace: &Namespace) -> Result<Self> {
+        let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
+        let socket = namespace.enter(|| {
+            Ok(socket(
+                AddressFamily::Packet,
+                SockType::Raw,
+                flags,
+                SockProtocol::EthAll,
+            )?)
+        })?;
+        setsockopt(&socket, sockopt::RcvBufForce, &(4 << 20))?;
+        Ok(Self(socket))
+    }
+
+    /// Returns the frames since the last call
+    pub fn take(&self) -> Vec<Vec<u8>> {
+        let mut buffer = [0; 2048];
+        let next = || {
+            let length = recv(self.0.as_raw_fd(), &mut buffer, MsgFlags::empty()).ok()?;
+            Some(buffer.get(..length)?.to_vec())
+        };
+        std::iter::from_fn(next).collect()
     }
 }
 

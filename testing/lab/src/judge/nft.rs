@@ -34,9 +34,18 @@ pub fn table(namespace: &Namespace, name: &str) -> Result<Option<String>> {
 
 /// Returns the packets of a named counter in a table, such as `ip weave`
 pub fn packets(namespace: &Namespace, table: &str, counter: &str) -> Result<u64> {
+    count(namespace, table, counter, "packets")
+}
+
+/// Returns the bytes of the IP packets that a named counter has seen
+pub fn bytes(namespace: &Namespace, table: &str, counter: &str) -> Result<u64> {
+    count(namespace, table, counter, "bytes")
+}
+
+fn count(namespace: &Namespace, table: &str, counter: &str, unit: &str) -> Result<u64> {
     let listed = namespace.output(&["nft", "--json", "list", "counter", table, counter])?;
     let listed: serde_json::Value = serde_json::from_str(&listed)?;
-    listed["nftables"][1]["counter"]["packets"]
+    listed["nftables"][1]["counter"][unit]
         .as_u64()
         .context("no counter")
 }

@@ -46,7 +46,7 @@ fn act(lab: &mut Lab) -> Result<()> {
         );
         // weaved's versions, its flags and its network's name, and then the reason for the refusal.
         let why = answer.get(8).and_then(|len| answer.get(9 + usize::from(*len)));
-        let is_told = answer.starts_with(b"weave\x05\x08") && why == Some(&2);
+        let is_told = answer.starts_with(b"weave\x05\x09") && why == Some(&2);
         ensure!(
             is_told || counter != HandshakeFailure::Version,
             "{name} is answered by {answer:02x?}"

@@ -131,6 +131,8 @@ impl Source for Simulated {
 
     async fn settings(&self) -> Option<Settings> {
         Some(Settings {
+            reservations: Vec::new(),
+            routes: Vec::new(),
             name: "simulated".to_owned(),
             encrypted: false,
             trusted_subnets: Vec::new(),

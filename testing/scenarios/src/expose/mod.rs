@@ -35,9 +35,9 @@ fn reaches_not(from: &Namespace, to: Ipv4Addr) -> Result<()> {
     Ok(())
 }
 
-/// Returns the tables of nftables, without the one that follows connection tracking in its own time
+/// Returns the tables of nftables, without those for connection tracking and steering, which come in their own time
 fn tables(namespace: &Namespace) -> Result<BTreeSet<String>> {
     let mut tables = lab::judge::nft::tables(namespace)?;
-    tables.remove("inet weave-notrack");
+    tables.retain(|table| table != "inet weave-notrack" && !table.starts_with("bridge "));
     Ok(tables)
 }

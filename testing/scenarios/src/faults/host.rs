@@ -14,6 +14,7 @@ use lab::requirement::Skip;
 use lab::topology::{Host, Lab};
 use lab::wait::wait_until;
 use lab::weave::Launch;
+use model::{Mac, MacBlock};
 use nix::sys::signal::Signal;
 
 use super::reports::{PATIENCE, check_names, checks, pair, recovers, sh, status_names, well, why_names};
@@ -23,22 +24,31 @@ use crate::scenario::is_guest;
 use crate::why::why;
 
 pub(super) fn flows_changed(lab: &mut Lab) -> Result<()> {
+    /// The stage that finds the destination for frames of this host's containers
+    const FROM_CONTAINERS: &str = "recirc_id(0x1000000)";
     let [from, to] = &pair(lab)?;
     let host = from.host.namespace();
     // The next frame installs its flow again.
     sh(host, "ovs-dpctl del-flows")?;
     well(from, to)?;
     let mac = to.host.attachments()?.first().context("no container")?.mac;
+    let block = format!(
+        "{}/{}",
+        MacBlock::around(mac).steering_address(),
+        Mac::from_bits(MacBlock::MASK)
+    );
     // weaved may restore the flow before the probe.
     wait_until("why names a flow to the wrong port", PATIENCE, || {
         let flows = host.output(&["ovs-dpctl", "-m", "--no-names", "dump-flows"])?;
-        let flow = flows.lines().find(|flow| flow.contains(&format!("dst={mac})")));
+        let flow = flows
+            .lines()
+            .find(|flow| flow.contains(FROM_CONTAINERS) && flow.contains(&format!("dst={block})")));
         let (key, _counters) = flow
             .and_then(|flow| flow.split_once(", packets:"))
             .with_context(|| flows.clone())?;
         // ovs-dpctl cannot parse the fields that it prints with an empty mask.
         let is_matched = |field: &&str| ["ufid:", "recirc_id("].iter().any(|name| field.contains(name));
-        let destination = format!("in_port(0/0),eth(dst={mac})");
+        let destination = format!("in_port(0/0),eth(dst={block})");
         let key: Vec<&str> = key.split(',').filter(is_matched).chain([&*destination]).collect();
         host.output(&["ovs-dpctl", "mod-flow", &key.join(","), "0"])?;
         let causes = why(from, from, to, None)?.causes;

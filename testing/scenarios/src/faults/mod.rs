@@ -144,7 +144,9 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         "another program deletes flows, or changes one",
         OpenVswitch,
         host::flows_changed,
-    ),
+    )
+    // On a busy machine, weaved may restore the flow before each probe.
+    .timed(Timed::Always),
     fault(
         "fault-device-down",
         "a container's device on the host is down",

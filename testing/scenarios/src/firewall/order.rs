@@ -122,7 +122,8 @@ pub(super) fn explicit_rules(lab: &mut Lab) -> Result<()> {
 pub(super) fn in_force(lab: &mut Lab) -> Result<()> {
     let place = Place::new(lab)?;
     let host = &place.site.host;
-    let ruleset = || host.namespace().run(&["nft", "list", "ruleset"])?.ok();
+    // The table that steers ARP remembers an address for some seconds.
+    let ruleset = || host.sh("nft list ruleset ip; nft list ruleset inet");
     place.launch()?;
     precede(&place.site.host, "iptables-restore", "sleep 0.5")?;
     host.weavectl(&EXPOSE)?.ok()?;

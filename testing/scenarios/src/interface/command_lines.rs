@@ -78,7 +78,7 @@ const VALUES: &[(&[&str], &[&str])] = &[
         &["/path", "unix:///path", "tcp://127.0.0.1:2375"],
     ),
     (&["--expose-to"], &["host", "underlay,docker", "published"]),
-    (&["--label"], &["app=web", "app="]),
+    (&["--label", "--selector"], &["app=web", "app="]),
     (&["--default"], &["all", "peers", "mtu"]),
     (&["--add-host"], &["db:10.32.0.7", "db=10.32.0.7"]),
     (
@@ -91,6 +91,7 @@ const VALUES: &[(&[&str], &[&str])] = &[
     ),
     (&["--masquerade-from-ipv6"], &["fd00:244::/56"]),
     (&["--ipalloc-join"], &["02:00:00:00:00:01,::2"]),
+    (&["--accept-routes"], &["192.168.50.0/24", "0.0.0.0/0,fd00::/8"]),
     (&["--policy-exempt"], &["router", "router,shop/gateway"]),
     (&["--conf-file"], &["10-weave.conflist"]),
     (&["--set"], &["hairpinMode=false"]),

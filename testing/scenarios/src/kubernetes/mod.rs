@@ -11,6 +11,7 @@ pub(crate) mod helm;
 pub(crate) mod kills;
 pub(crate) mod lost_endpoint;
 pub(crate) mod moved;
+pub(crate) mod moves;
 pub(crate) mod neighbors;
 pub(crate) mod networks;
 pub(crate) mod nodes;

@@ -6,8 +6,8 @@ use rand::{RngExt as _, SeedableRng as _};
 
 use super::model::Model;
 use super::step::{
-    Alias, App, ContainerEvent, ContainerId, Direction, Duty, HOSTS, HostEvent, Isolation, Ports, Rule,
-    ServiceId, Spec, Step, Way,
+    Alias, App, ContainerEvent, ContainerId, Direction, Duty, HOSTS, HostEvent, HostId, Isolation, Ports,
+    Rule, ServiceId, Spec, Step, Way,
 };
 
 /// Bounds of the running containers: fewer show little, and the cost of a check grows with the square
@@ -25,45 +25,62 @@ struct Choice {
     steps: Vec<Step>,
 }
 
-/// Returns this many random steps, those that end the faults, and the loss of a host
+/// Returns this many random steps, those that end the faults, and the [`ending`]
+///
+/// In the second half, two hosts are routers; one that has lost its state advertises again.
 pub(crate) fn generate(seed: u64, length: usize) -> Vec<Step> {
     let mut rng = StdRng::seed_from_u64(seed);
+    let mut hosts = HOSTS;
+    hosts.rotate_left(seed.wrapping_sub(1) as usize % HOSTS.len());
+    let advertisements = [hosts[1], hosts[0]].map(Step::Advertise);
     let mut model = Model::new();
     let mut steps = Vec::new();
-    for _ in 0..length {
+    for number in 0..length {
+        if number >= length / 2 {
+            steps.extend(exhaust(&mut model, &advertisements));
+        }
         let step = draw(&model, &mut rng);
         model = model.after(step);
         steps.push(step);
     }
-    steps.extend(exhaust(&model, recoveries));
-    steps.extend(loss_for_good(seed, &model));
+    steps.extend(exhaust(&mut model, &recoveries()));
+    steps.extend(exhaust(&mut model, &advertisements));
+    steps.extend(ending(hosts, &model));
     steps
 }
 
-/// Destroys a host, with seed 1 the first one; then each other host starts a container of the project
-fn loss_for_good(seed: u64, model: &Model) -> impl Iterator<Item = Step> {
-    let lost = HOSTS[seed.wrapping_sub(1) as usize % HOSTS.len()];
+/// Moves the reserved address and the route away from a host that is cut off, and then from one that is destroyed
+///
+/// After that, each remaining host starts a container of the project.
+fn ending([lost, parted, third]: [HostId; 3], model: &Model) -> [Step; 9] {
     let last = model.containers.keys().next_back().map_or(0, |last| last.0);
-    let starts = lost.others().zip(last + 1..).map(|(host, number)| {
-        Step::Start(
-            ContainerId(number),
-            Spec {
-                host,
-                way: Way::Podman,
-                app: App::Web,
-                duty: Duty::Active,
-            },
-        )
-    });
-    std::iter::once(Step::Host(HostEvent::Destroy, lost)).chain(starts)
+    let start = |number: u16, host, way| {
+        let spec = Spec {
+            host,
+            way,
+            app: App::Web,
+            duty: Duty::Active,
+        };
+        Step::Start(ContainerId(last + number), spec)
+    };
+    [
+        start(1, parted, Way::Reserved),
+        Step::Host(HostEvent::CutOff, parted),
+        start(2, lost, Way::Reserved),
+        Step::Host(HostEvent::Reconnect, parted),
+        Step::Container(ContainerEvent::Remove, ContainerId(last + 1)),
+        Step::Host(HostEvent::Destroy, lost),
+        start(3, third, Way::Reserved),
+        start(4, parted, Way::Podman),
+        start(5, third, Way::Podman),
+    ]
 }
 
 /// Takes the first possible one of these steps, until none is left
-fn exhaust(model: &Model, candidates: impl Fn(&Model) -> Vec<Step>) -> Vec<Step> {
-    let mut model = model.clone();
+fn exhaust(model: &mut Model, candidates: &[Step]) -> Vec<Step> {
     let mut steps = Vec::new();
-    while let Some(step) = candidates(&model).into_iter().find(|step| model.allows(*step)) {
-        model = model.after(step);
+    while let Some(step) = candidates.iter().copied().find(|step| model.allows(*step)) {
+        *model = model.after(step);
         steps.push(step);
     }
     steps
@@ -131,7 +148,7 @@ const fn weight_of(event: HostEvent) -> u32 {
     }
 }
 
-fn recoveries(_model: &Model) -> Vec<Step> {
+fn recoveries() -> Vec<Step> {
     let events = [
         HostEvent::Reconnect,
         HostEvent::StartWeaved,
@@ -144,7 +161,9 @@ fn recoveries(_model: &Model) -> Vec<Step> {
 fn starts(model: &Model, duty: Duty) -> Vec<Step> {
     let last = model.containers.keys().next_back();
     let container = ContainerId(last.map_or(1, |last| last.0 + 1));
-    let places = combine(&HOSTS, Way::ALL, |host, way| (host, way));
+    let mut places = combine(&HOSTS, Way::ALL, |host, way| (host, way));
+    // Chance would seldom give the steps of a move, so the ending has them.
+    places.retain(|(_host, way)| *way != Way::Reserved);
     combine(&places, App::ALL, |(host, way), app| {
         Step::Start(container, Spec { host, way, app, duty })
     })

@@ -111,6 +111,8 @@ words! {
         Project = "project",
         /// The same network, by the calls of podman
         Podman = "podman",
+        /// `weavectl attach` with the one reserved address of the walk
+        Reserved = "reserved",
     }
 }
 
@@ -245,6 +247,8 @@ pub(crate) enum Step {
     /// Creates a Service with this server, or changes its server
     SetService(ServiceId, ContainerId),
     DeleteService(ServiceId),
+    /// The host becomes a router to the outside server, with one source address for the containers of [`App::Web`]
+    Advertise(HostId),
     Host(HostEvent, HostId),
     /// Nothing happens for these seconds
     Wait(u16),
@@ -264,6 +268,7 @@ impl Step {
             Self::ApplyPolicy(..)
             | Self::DeletePolicy(..)
             | Self::DeleteService(_)
+            | Self::Advertise(_)
             | Self::Host(..)
             | Self::Wait(_) => None,
         }
@@ -289,6 +294,7 @@ impl fmt::Display for Step {
             }
             Self::SetService(service, container) => write!(f, "set-service {service} {container}"),
             Self::DeleteService(service) => write!(f, "delete-service {service}"),
+            Self::Advertise(host) => write!(f, "advertise {host}"),
             Self::Host(event, host) => write!(f, "{event} {host}"),
             Self::Wait(seconds) => write!(f, "wait {seconds}"),
         }
@@ -332,6 +338,7 @@ impl FromStr for Step {
             }
             ["set-service", service, container] => Self::SetService(service.parse()?, container.parse()?),
             ["delete-service", service] => Self::DeleteService(service.parse()?),
+            ["advertise", host] => Self::Advertise(host.parse()?),
             ["wait", seconds] => Self::Wait(seconds.parse()?),
             [event, subject] => match subject.parse() {
                 Ok(host) => Self::Host(event.parse()?, host),

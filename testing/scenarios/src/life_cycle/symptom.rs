@@ -15,6 +15,8 @@ pub(crate) enum Symptom {
     Passed(Connection),
     /// A container that has to run does not, or has not exactly one address on the network
     Absent { container: ContainerId, seen: String },
+    /// A selected container does not reach the outside server with the egress address
+    Unrouted { container: ContainerId, seen: String },
     /// A container has another address than before
     Moved {
         container: ContainerId,
@@ -69,6 +71,8 @@ pub(crate) enum Kind {
     New,
     /// A new one from the port of the client's last closed connection to a Service, as a busy client makes by chance
     FromUsedPort,
+    /// A datagram to a multicast group that only the server has joined, by the interface with this address
+    ToGroup(Ipv4Addr),
     /// One from an earlier check
     Old(Habit),
 }
@@ -92,6 +96,7 @@ impl Symptom {
                 vec![connection.route.client, connection.route.server]
             }
             Self::Absent { container, .. }
+            | Self::Unrouted { container, .. }
             | Self::Moved { container, .. }
             | Self::NameMissing {
                 holder: container, ..
@@ -117,6 +122,7 @@ impl fmt::Display for Symptom {
             Self::Blocked(connection) => write!(f, "no answer: {connection}"),
             Self::Passed(connection) => write!(f, "forbidden, but passes: {connection}"),
             Self::Absent { container, seen } => write!(f, "{container} is not on the network: {seen}"),
+            Self::Unrouted { container, seen } => write!(f, "the route fails for {container}: {seen}"),
             Self::Moved {
                 container,
                 before,
@@ -157,6 +163,7 @@ impl fmt::Display for Connection {
         match self.kind {
             Kind::New => f.write_str("new")?,
             Kind::FromUsedPort => f.write_str("new, from the port of a closed connection to a Service")?,
+            Kind::ToGroup(_) => f.write_str("new, by multicast")?,
             Kind::Old(habit) => {
                 let pace = if habit.is_busy { "busy" } else { "idle" };
                 let feeder = if habit.is_fed_by_server {

@@ -38,6 +38,8 @@ fn delivers(
         .enter(|| Ok(UdpSocket::bind((Ipv4Addr::UNSPECIFIED, to.1))?))?;
     if to.0.is_multicast() {
         server.join_multicast_v4(&to.0, &receiver.1)?;
+        // The join has to reach the sender's host, or the silence would prove nothing.
+        std::thread::sleep(scaled(2 * SILENCE));
     }
     server.set_read_timeout(Some(scaled(SILENCE)))?;
     let client = from.0.enter(|| Ok(UdpSocket::bind((from.1, 0))?))?;

@@ -72,6 +72,15 @@ fn act(lab: &mut Lab) -> Result<()> {
     host2.ctl(&["detach", earlier.namespace.name()])?;
     inherits_no_exchange(&attach(&host2, "later", "db", 5)?, &stranger)?;
 
+    let partner = attach(&host1, "partner", "other", 6)?;
+    exchange_datagrams(&stations[0], &partner)?;
+    host1.ctl(&["detach", partner.namespace.name()])?;
+    let heir = attach(&host1, "heir", "other", 6)?;
+    ensure!(
+        !can_answer(&heir, &stations[0])?,
+        "an heir on another host answers for the earlier holder"
+    );
+
     let near = attach(&host2, "near", "other", 4)?;
     detours::changes_open_nothing(&host2, &stations[0], &near)?;
     apply(&host1, &[only("web", "db")])?;
@@ -120,7 +129,7 @@ fn act(lab: &mut Lab) -> Result<()> {
 }
 
 /// Has an isolated station begin an exchange with one that may not reach it; returns the socket of the latter
-fn exchange_datagrams(isolated: &Station, other: &Station) -> Result<UdpSocket> {
+pub(super) fn exchange_datagrams(isolated: &Station, other: &Station) -> Result<UdpSocket> {
     let asking = exchange_socket(&isolated.namespace, PATIENCE)?;
     let answering = exchange_socket(&other.namespace, PATIENCE)?;
     answering.connect((isolated.address, EXCHANGE_PORT))?;
@@ -143,6 +152,13 @@ fn inherits_no_exchange(later: &Station, stranger: &UdpSocket) -> Result<()> {
         is_closed,
     )
     .map(drop)
+}
+
+/// Returns true if a datagram passes as a reply in the exchange of [`exchange_datagrams`]
+pub(super) fn can_answer(heir: &Station, client: &Station) -> Result<bool> {
+    let socket = exchange_socket(&client.namespace, Duration::from_millis(1500))?;
+    exchange_socket(&heir.namespace, PATIENCE)?.send_to(b"!", (client.address, EXCHANGE_PORT))?;
+    Ok(socket.recv(&mut [0]).is_ok())
 }
 
 fn exchange_socket(namespace: &Namespace, patience: Duration) -> Result<UdpSocket> {

@@ -106,7 +106,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     reach::wait(&stations, &[probe(2, 80, true)], PATIENCE)
 }
 
-fn attach(lab: &mut Lab, host: &Host, app: &str, number: u8) -> Result<Station> {
+pub(super) fn attach(lab: &mut Lab, host: &Host, app: &str, number: u8) -> Result<Station> {
     let container = lab.container(&format!("{app}{number}"))?;
     host.attach(
         &container,

@@ -11,6 +11,7 @@ pub(crate) mod earlier_release;
 pub(crate) mod guests;
 pub(crate) mod hosts;
 pub(crate) mod ipv6;
+pub(crate) mod labels;
 pub(crate) mod lapses;
 mod old_streams;
 pub(crate) mod services;

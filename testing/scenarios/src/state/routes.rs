@@ -17,6 +17,8 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
     act,
 );
 
+const LAN: &str = "198.51.100.0/24";
+
 /// A request, whose effect must be visible and must last
 struct Row {
     path: &'static str,
@@ -37,6 +39,11 @@ fn rows() -> Vec<Row> {
     let row = |path, body| Row { path, body };
     vec![
         row(routes::PRIME.path, |_| Ok(Value::Null)),
+        row(routes::CREATE_RESERVATION.path, |_| Ok(json!({"name": "db"}))),
+        row(routes::RELEASE_RESERVATION.path, |_| Ok(json!({"name": "db"}))),
+        row(routes::ADVERTISE_ROUTE.path, Stage::become_a_router),
+        row(routes::WITHDRAW_ROUTE.path, |_| Ok(json!({"prefix": LAN}))),
+        row(routes::HIDE.path, |_| Ok(json!({"addresses": ["net:default"]}))),
         row(routes::ATTACH.path, |it| Ok(json!({"container": it.netns(), "addresses": ["net:10.32.0.0/24"], "id": "c", "name": "one"}))),
         row(routes::ATTACH.path, |it| Ok(json!({"container": it.netns(), "addresses": ["10.32.9.1/24"], "id": "c", "name": "two"}))),
         row(routes::ADD_NAMES.path, |_| Ok(json!({"container": "c", "name": "web"}))),
@@ -132,6 +139,12 @@ fn snapshot(host: &Host) -> Result<Value> {
     snapshot["known_networks"] = call(host, routes::NETWORKS.path, None)?;
     snapshot["policies"] = call(host, routes::POLICIES.path, None)?;
     snapshot["labels"] = call(host, routes::LABELS.path, None)?;
+    snapshot["reservations"] = call(host, routes::RESERVATIONS.path, None)?;
+    snapshot["routes"] = project(
+        &call(host, routes::ADVERTISED_ROUTES.path, None)?,
+        &["/prefix", "/next_hop"],
+    )
+    .into();
     snapshot["password"] = status["security"]["password"].clone();
     snapshot["bans"] = project(&status["security"]["banned"], &["/key"]).into();
     Ok(snapshot)
@@ -158,6 +171,13 @@ impl Stage {
             "up",
         ])?;
         Ok(json!({"container": "e", "netns": guest.path()}))
+    }
+
+    fn become_a_router(&self) -> Result<Value> {
+        let host = self.site.host.namespace();
+        host.sysctl("ipv4/ip_forward", "1")?;
+        host.ip(&["route", "add", LAN, "dev", "eth0"])?;
+        Ok(json!({"route": {"prefix": LAN}}))
     }
 
     /// Leaves an address that is held for a container
@@ -191,7 +211,7 @@ mod tests {
     use super::*;
 
     /// Routes with the method POST that leave nothing to compare
-    fn without_rows() -> [&'static str; 19] {
+    fn without_rows() -> [&'static str; 20] {
         [
             routes::LOOKUP.path,
             routes::TRACE.path,
@@ -213,6 +233,8 @@ mod tests {
             routes::COMPARE_CONTAINERS.path,
             routes::FAILED_START.path,
             routes::DOCKER_STATE.path,
+            // weave-kube repeats it at each start of weaved.
+            routes::DESCRIBE_PODS.path,
             // It only reads.
             routes::CHECK_NETWORK.path,
             // The scenario `docker-agent-health` shows what lasts of these.

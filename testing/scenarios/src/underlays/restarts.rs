@@ -10,7 +10,7 @@ use lab::wait::{PATIENCE, wait_until};
 use lab::weave::{Launch, MEETING};
 use model::PathKind;
 
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Timed};
 
 pub(crate) const BESIDE_A_STOPPED_PEER: Scenario = Scenario::new(
     "restart-beside-a-stopped-peer",
@@ -24,7 +24,8 @@ pub(crate) const OF_THE_SLEEVE: Scenario = Scenario::new(
     "weavectl restart loses no encrypted packet in either direction",
     of_the_sleeve,
 )
-.on(Kernel::Any);
+.on(Kernel::Any)
+.timed(Timed::Always);
 
 const INTERVAL: Duration = Duration::from_millis(50);
 

@@ -88,6 +88,9 @@ impl Features {
         let db = lab.container("db")?;
         let name = db.namespace().name();
         let db_address = host.ctl_address(&["attach", "--label=app=db", "--hostname=db", name])?;
+        if version == Version::This {
+            host.ctl(&["ipam", "reserve", "db", &db_address.to_string()])?;
+        }
         let web = far.container.namespace().name();
         far.host.ctl(&["policy", "label", web, "app=web"])?;
         apply(host, &[only("web", "db")])?;
@@ -197,7 +200,10 @@ fn ban_a_host(lab: &mut Lab, seed: &Host, version: Version) -> Result<()> {
     let launch = launch.flag("--no-discovery").flag("--ipalloc-range=none");
     banned.launch(&launch.peer(seed.address_for(&banned)?))?;
     seed.wait_path(&banned, model::PathKind::Sleeve, PATIENCE)?;
-    seed.ctl(&["rmpeer", "--ban", banned.name()])?;
+    // The path can be up before the topology has the nickname.
+    wait_until("the host is banned", PATIENCE, || {
+        seed.ctl(&["rmpeer", "--ban", banned.name()]).map(|_output| true)
+    })?;
     banned.stop()
 }
 

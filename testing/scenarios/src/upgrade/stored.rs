@@ -16,7 +16,7 @@ use crate::scenario::Scenario;
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "stored-values",
     "a host with every feature in use stores its values as the last release does, or in a new format",
-    |lab| stored::check(&facts(lab, Version::This)?),
+    |lab| stored::check(&(&facts(lab, Version::This)? | &facts_of_whole_report())),
 );
 
 /// Values whose facts depend on the machine: on its file system, and on whether it has an id
@@ -38,6 +38,15 @@ pub(crate) fn facts(lab: &mut Lab, version: Version) -> Result<Facts> {
     })?;
     println!("{} facts", facts.len());
     Ok(facts)
+}
+
+/// A host stores whole reports only beside earlier releases; only their subject differs in form from a policy
+fn facts_of_whole_report() -> Facts {
+    let subject = policy::Subject::Host(model::Mac::from_bits(1).into());
+    stored::facts(
+        "policy",
+        serde_json::json!({"subject": subject}).to_string().as_bytes(),
+    )
 }
 
 /// Reads the tables as the releases do

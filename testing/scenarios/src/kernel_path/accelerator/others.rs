@@ -187,6 +187,11 @@ impl Stage {
 
     fn block_pools(&self, change: &Change, weaved: Weaved) -> Result<()> {
         let host = self.members()[change.host];
+        // On a busy machine, the paused connection would lose its entry, and a prepared rule may forbid a new one.
+        for timeout in ["udp_timeout", "udp_timeout_stream"] {
+            host.namespace()
+                .sysctl(&format!("netfilter/nf_conntrack_{timeout}"), "600")?;
+        }
         let mut pools = self.service_pools()?;
         let busy = self.pool(SERVICES[1].into(), BUSY)?;
         pass(&pools, 3)?;

@@ -44,6 +44,18 @@ impl Driver<'_> {
                 let label = format!("--label=app={}", spec.app);
                 self.machines[&spec.host].ctl(&["attach", &hostname, &label, &name])
             }
+            Way::Reserved => {
+                let name = self.create_namespace(container, spec)?;
+                let hostname = format!("--hostname={container}");
+                let label = format!("--label=app={}", spec.app);
+                let host = self.host(spec.host);
+                let reserved = host.ctl_address(&["ipam", "reserve", "moving"])?;
+                // The host refuses until it has noticed the loss of the holder's host.
+                wait_until("the container gets the reserved address", PATIENCE, || {
+                    Ok(host.ctl_address(&["attach", &hostname, &label, "name:moving", &name])? == reserved)
+                })
+                .map(drop)
+            }
             Way::Cni => {
                 self.create_namespace(container, spec)?;
                 self.call_plugin("ADD", container, spec)?;
@@ -119,7 +131,7 @@ impl Driver<'_> {
 
     pub(super) fn name_for_weavectl(&self, container: ContainerId, spec: Spec) -> String {
         match spec.way {
-            Way::Attach => self.namespaces[&container].namespace().name().to_owned(),
+            Way::Attach | Way::Reserved => self.namespaces[&container].namespace().name().to_owned(),
             Way::Cni | Way::Podman | Way::Proxy | Way::Driver | Way::Project => container.to_string(),
         }
     }

@@ -98,6 +98,7 @@ impl Driver<'_> {
         self.machine(host).clear_kernel()?;
         let mut residents = model
             .all_running()
+            .chain(model.displaced())
             .filter(|container| model.host_of(*container) == host);
         residents.try_for_each(|container| self.end_namespace(container))
     }

@@ -12,6 +12,7 @@ use model::PeerName;
 use serde_json::Value;
 
 use super::PATIENCE;
+use super::outside::{GATEWAY, PREFIX, SOURCE};
 use crate::life_cycle::step::HostId;
 use crate::systemd::machine::forget_network;
 
@@ -28,6 +29,7 @@ const TRUNCATED: u64 = 9000;
 /// Removes the state that a booted kernel lacks, besides what [`forget_network`] removes; each part may be absent
 const LEFTOVERS: &str = "tc qdisc del dev eth0 clsact; tc qdisc del dev eth0 ingress
 for table in filter nat; do iptables-legacy -w -t $table -F; iptables-legacy -w -t $table -X; done
+for version in -4 -6; do while ip $version rule del protocol 87; do :; done; done
 iptables-legacy -w -P FORWARD ACCEPT";
 
 /// A host of the walk
@@ -38,6 +40,8 @@ pub(super) struct Machine {
     /// The walk needs its Docker, whose start takes long
     needs_docker: bool,
     docker: Option<Docker>,
+    /// It has advertised the route, so each boot prepares it for that
+    is_router: bool,
     /// Its Docker has the network of the project
     pub(super) has_project_network: bool,
     /// The same network as podman stores it, once the host has it
@@ -55,6 +59,7 @@ impl Machine {
             host,
             needs_docker,
             docker: None,
+            is_router: false,
             has_project_network: false,
             podman_network: None,
             service_rules: None,
@@ -70,7 +75,23 @@ impl Machine {
             // As the installers of Kubernetes require.
             namespace.sysctl("bridge/bridge-nf-call-iptables", "1")?;
         }
-        namespace.ip(&["link", "set", "eth0", "up"]).map(drop)
+        namespace.ip(&["link", "set", "eth0", "up"])?;
+        if self.is_router {
+            self.route_to_outside()?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn advertise(&mut self) -> Result<()> {
+        self.is_router = true;
+        self.route_to_outside()?;
+        self.ctl(&[
+            "route",
+            "advertise",
+            PREFIX,
+            "--selector=app=web",
+            &format!("--source={SOURCE}"),
+        ])
     }
 
     /// Cuts the power: no program says a last word
@@ -89,6 +110,7 @@ impl Machine {
             namespace.output(&["ovs-dpctl", "del-dp", "weave"])?;
         }
         namespace.run(&["sh", "-c", LEFTOVERS])?;
+        namespace.ip(&["address", "flush", "to", &SOURCE.to_string()])?;
         forget_network(&self.host)
     }
 
@@ -174,12 +196,21 @@ impl Machine {
         removed.map(drop)
     }
 
+    fn route_to_outside(&self) -> Result<()> {
+        let namespace = self.host.namespace();
+        namespace.sysctl("ipv4/ip_forward", "1")?;
+        namespace
+            .ip(&["route", "replace", PREFIX, "via", &GATEWAY.to_string()])
+            .map(drop)
+    }
+
     fn try_launch(&self, peer: Option<&Host>) -> Result<Finished> {
         let mut line = vec![
             format!("--state-dir={}", self.host.state_dir().display()),
             format!("--log-file={}", self.host.log_file().display()),
             format!("--nickname={}", self.id),
             lab::ipv6::PREFIX_FLAG.to_owned(),
+            format!("--accept-routes={PREFIX}"),
         ];
         line.extend(self.id.has_services().then(|| "--kubernetes".to_owned()));
         line.extend(peer.map(Host::address).transpose()?.map(|peer| peer.to_string()));

@@ -3,6 +3,7 @@
 mod containers;
 mod hosts;
 mod machine;
+mod outside;
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -20,6 +21,7 @@ use serde_json::{Value, json};
 
 use self::hosts::partner_of;
 use self::machine::Machine;
+use self::outside::Outside;
 use super::model::promises::LOW_PORT;
 use super::model::{Link, Model};
 use super::step::{
@@ -44,6 +46,7 @@ pub(crate) struct Driver<'lab> {
     /// For each of them, a process that its host sees
     processes: BTreeMap<ContainerId, Background>,
     cuts: Vec<Fault>,
+    pub(crate) outside: Outside,
 }
 
 impl<'lab> Driver<'lab> {
@@ -56,7 +59,9 @@ impl<'lab> Driver<'lab> {
             let needs_docker = steps.iter().any(|step| uses_docker(*step, id));
             machines.insert(id, Machine::new(id, host, needs_docker));
         }
-        let hosts: Vec<&Host> = machines.values().map(|machine| &machine.host).collect();
+        let server = lab.host("outside")?;
+        let mut hosts: Vec<&Host> = machines.values().map(|machine| &machine.host).collect();
+        hosts.push(&server);
         lab.segment(&hosts, ETHERNET)?;
         let mut driver = Self {
             lab,
@@ -64,6 +69,7 @@ impl<'lab> Driver<'lab> {
             namespaces: BTreeMap::new(),
             processes: BTreeMap::new(),
             cuts: Vec::new(),
+            outside: Outside::create(&server)?,
         };
         // As in the quick start: the first host has no target.
         for host in HOSTS {
@@ -107,6 +113,7 @@ impl<'lab> Driver<'lab> {
             }
             // Their rules follow the addresses of the servers, so each check writes them.
             Step::SetService(..) | Step::DeleteService(_) => Ok(()),
+            Step::Advertise(host) => self.machine(host).advertise(),
             Step::Host(event, host) => self.change_host(event, host, model),
             Step::Wait(seconds) => {
                 std::thread::sleep(Duration::from_secs(seconds.into()));

@@ -26,6 +26,7 @@ impl Model {
             Step::DeletePolicy(host, isolation) => next.change_policy(host, isolation, None),
             Step::SetService(service, container) => next.services.extend([(service, container)]),
             Step::DeleteService(service) => next.services.retain(|other, _server| *other != service),
+            Step::Advertise(host) => next.host(host).is_router = true,
             Step::Host(event, host) => next.apply_to_host(event, host),
             Step::Wait(_) => {}
         }
@@ -41,6 +42,11 @@ impl Model {
     }
 
     fn start(&mut self, container: ContainerId, spec: Spec) {
+        if spec.way == Way::Reserved
+            && let Some(former) = self.holder()
+        {
+            self.end(former, Phase::Displaced, false);
+        }
         let state = ContainerState {
             spec,
             phase: Phase::Running,
@@ -52,7 +58,7 @@ impl Model {
             has_recorded_address: true,
         };
         self.containers.insert(container, state);
-        self.host(spec.host).has_addresses |= !spec.way.is_of_project();
+        self.host(spec.host).has_addresses |= !spec.way.is_of_project() && spec.way != Way::Reserved;
     }
 
     fn apply_to_container(&mut self, event: ContainerEvent, container: ContainerId) {
@@ -170,6 +176,7 @@ impl Model {
     fn forget_state(&mut self, host: HostId) {
         let state = self.host(host);
         state.has_addresses = false;
+        state.is_router = false;
         state.policies = Policies::default();
     }
 

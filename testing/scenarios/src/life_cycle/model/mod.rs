@@ -11,7 +11,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::step::{Alias, App, ContainerId, Duty, HOSTS, HostId, Isolation, Rule, ServiceId, Spec};
+use super::step::{Alias, App, ContainerId, Duty, HOSTS, HostId, Isolation, Rule, ServiceId, Spec, Way};
 
 /// State of the network
 #[derive(Debug, Clone)]
@@ -37,6 +37,8 @@ pub(crate) struct HostState {
     pub(crate) runs_agent: bool,
     pub(crate) has_damaged_state: bool,
     is_destroyed: bool,
+    /// It advertises the route to the outside server
+    is_router: bool,
     /// Its operator has followed the advice since it was cut off
     has_followed_advice: bool,
     /// It surely owns free addresses of the default subnet
@@ -70,6 +72,8 @@ pub(crate) enum Phase {
     Running,
     /// Its restart policy starts it once its host runs weaved and weave-docker
     Waiting,
+    /// It still exists, but another container has taken its reserved address
+    Displaced,
     Removed,
 }
 
@@ -151,7 +155,27 @@ impl Model {
 
     /// Returns true if no fault lasts
     pub(crate) fn is_healthy(&self) -> bool {
-        self.is_whole() && self.hosts.values().all(|host| host.runs_agent)
+        self.is_whole()
+            && self.hosts.values().all(|host| host.runs_agent)
+            && self.displaced().next().is_none()
+    }
+
+    /// Returns the former holders of the reserved address that still exist
+    pub(crate) fn displaced(&self) -> impl Iterator<Item = ContainerId> {
+        let all = self.containers.keys().copied();
+        all.filter(|container| self.containers[container].phase == Phase::Displaced)
+    }
+
+    /// Returns the container that has the reserved address
+    fn holder(&self) -> Option<ContainerId> {
+        self.all_running()
+            .find(|container| self.containers[container].spec.way == Way::Reserved)
+    }
+
+    /// Returns true if a host reaches another one, and no kernel keeps an address for a weaved that is away
+    fn can_take_over(&self, host: HostId) -> bool {
+        self.hosts.values().all(|state| state.runs_weaved || !state.is_on)
+            && host.others().any(|other| self.link(host, other) == Link::Up)
     }
 
     /// Returns true if the programs run that serve such a container
@@ -170,6 +194,7 @@ impl HostState {
             runs_agent: true,
             has_damaged_state: false,
             is_destroyed: false,
+            is_router: false,
             has_followed_advice: false,
             has_addresses,
             policies: Policies::default(),

@@ -13,6 +13,11 @@ impl Model {
         let has_alias = |container, alias| self.containers[&container].aliases.contains(&alias);
         match step {
             Step::Start(container, spec) => !self.containers.contains_key(&container) && self.can_start(spec),
+            Step::Container(ContainerEvent::Remove, container)
+                if self.displaced().any(|stale| stale == container) =>
+            {
+                true
+            }
             Step::Container(event, container) => self
                 .running(container)
                 .is_some_and(|state| self.allows_for_container(event, state.spec)),
@@ -33,6 +38,9 @@ impl Model {
             }
             Step::DeleteService(service) => self.services.contains_key(&service),
             Step::Host(event, host) => self.hosts.contains_key(&host) && self.allows_for_host(event, host),
+            Step::Advertise(host) => {
+                self.is_whole() && self.hosts.get(&host).is_some_and(|state| !state.is_router)
+            }
             Step::Wait(_) => true,
         }
     }
@@ -41,11 +49,25 @@ impl Model {
         let Some(host) = self.hosts.get(&spec.host) else {
             return false;
         };
+        if spec.way == Way::Reserved {
+            return self.can_claim(spec.host);
+        }
         let is_settled = |other| self.hosts[&other].is_destroyed || self.link(spec.host, other) == Link::Up;
         // A host that is cut off may give the project another subnet.
         let gets_address =
             spec.host.others().all(is_settled) || (host.has_addresses && !spec.way.is_of_project());
         gets_address && self.is_served(spec) && (spec.host.has_docker() || !spec.way.is_docker())
+    }
+
+    fn can_claim(&self, host: HostId) -> bool {
+        // The first claim makes the reservation, of which all hosts have to hear.
+        let is_known = self.is_whole()
+            || self
+                .containers
+                .values()
+                .any(|state| state.spec.way == Way::Reserved);
+        let is_out_of_reach = |holder| self.link(host, self.host_of(holder)) == Link::Down;
+        is_known && self.can_take_over(host) && self.holder().is_none_or(is_out_of_reach)
     }
 
     fn allows_for_container(&self, event: ContainerEvent, spec: Spec) -> bool {
@@ -55,7 +77,7 @@ impl Model {
             ContainerEvent::Restart => self.can_start(spec),
             ContainerEvent::Remove => can_end,
             ContainerEvent::Crash => match spec.way {
-                Way::Attach => true,
+                Way::Attach | Way::Reserved => true,
                 // Its runtime would call DEL, as for a removal.
                 Way::Cni | Way::Podman => false,
                 Way::Proxy | Way::Driver | Way::Project => {

@@ -115,13 +115,29 @@ impl Model {
         }
     }
 
+    /// Returns true if multicast to a group of the server has the same promise as a route itself
+    pub(crate) fn carries_multicast(&self, route: Route) -> bool {
+        let [client, server] = [route.client, route.server].map(|end| self.host_of(end));
+        route.protocol == PortProtocol::Udp
+            && route.version == IpVersion::V4
+            && self.policies.rules.is_empty()
+            && self.link(client, server) == Link::Up
+            && [client, server]
+                .iter()
+                .all(|host| self.hosts[host].runs_weaved && self.hosts[host].policies.rules.is_empty())
+    }
+
     /// Returns the promises about the names that a host with a running weaved resolves
     pub(crate) fn name_promises(&self, host: HostId) -> Vec<NamePromise> {
         // The kernel of a stopped neighbor is a relay, and nobody can tell that it has lost the host behind it.
         let has_stopped_neighbor = HOSTS
             .into_iter()
             .any(|other| self.link(host, other) == Link::Kept);
+        // A host that is cut off cannot know that its container has lost the reserved address, and so its names.
+        let hides_stale_holder =
+            !self.is_whole() && self.displaced().any(|stale| self.host_of(stale) == host);
         let is_certain = |other| match self.link(host, other) {
+            Link::Up if hides_stale_holder => false,
             Link::Up => true,
             Link::Down => !has_stopped_neighbor,
             Link::Kept | Link::Unknown => false,
@@ -143,6 +159,26 @@ impl Model {
             is_complete: HOSTS.into_iter().all(is_certain),
         });
         own_names.chain(aliases).collect()
+    }
+
+    /// Returns the containers that reach the outside server with the source address of the route
+    pub(crate) fn routed(&self) -> impl Iterator<Item = ContainerId> {
+        let has_router = HOSTS
+            .into_iter()
+            .any(|host| self.hosts[&host].is_router && self.can_take_over(host));
+        let isolation = Isolation {
+            app: App::Web,
+            direction: Direction::Egress,
+        };
+        self.all_running().filter(move |container| {
+            let state = &self.containers[container];
+            let is_selected = state.app == App::Web && state.duty == Duty::Active;
+            let is_isolated = self.hosts[&state.spec.host]
+                .policies
+                .rules
+                .contains_key(&isolation);
+            has_router && is_selected && !is_isolated && self.can_take_over(state.spec.host)
+        })
     }
 
     /// Returns the pairs that surely exchange packets in a check, the lower container first

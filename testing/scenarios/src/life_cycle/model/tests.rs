@@ -198,6 +198,41 @@ fn refuses_steps_whose_success_is_not_promised() {
     }
 }
 
+#[test]
+fn reserved_address_leaves_only_an_unreachable_holder() {
+    let holder = "start box1 host1 reserved db active";
+    let claim = "start box2 host2 reserved db active";
+    for (fault, is_granted) in [
+        ("", false),
+        ("stop-weaved host1", false),
+        ("cut-off host1", true),
+        ("power-off host1", true),
+    ] {
+        let model = after(&format!("{holder}; {fault}"));
+        assert_eq!(model.allows(claim.parse().unwrap()), is_granted, "{fault}");
+    }
+    let reunion = format!("{holder}; cut-off host1; {claim}; reconnect host1");
+    assert_eq!(after(&reunion).holder(), Some(ContainerId(2)));
+    assert!(!after(&reunion).is_healthy());
+    assert!(after(&format!("{reunion}; remove box1")).is_healthy());
+}
+
+#[test]
+fn selected_container_is_routed_while_it_reaches_a_router() {
+    for (steps, expected) in [
+        ("", 1),
+        ("power-off host3", 0),
+        ("lose-state host3", 0),
+        ("advertise host2; power-off host3", 1),
+        ("cut-off host1", 0),
+        ("label box2 web", 2),
+        ("apply-policy host1 web egress db all-ports", 0),
+    ] {
+        let model = after(&format!("{PAIR}; advertise host3; {steps}"));
+        assert_eq!(model.routed().count(), expected, "{steps}");
+    }
+}
+
 fn promise(steps: &str, backend: Backend) -> Promise {
     after(steps).promise(ROUTE, Age::New, backend)
 }

@@ -151,9 +151,14 @@ impl Call {
         // An error of the network leaves the call silent.
         let client = if probe.route.protocol == PortProtocol::Udp {
             let socket = UdpSocket::from(bound(probe.route.version, Type::DGRAM, probe.source_port)?);
-            let _silent = socket
-                .connect(probe.destination)
-                .and_then(|()| socket.send(&token));
+            let _silent = match probe.kind {
+                Kind::ToGroup(interface) => SockRef::from(&socket)
+                    .set_multicast_if_v4(&interface)
+                    .and_then(|()| socket.send_to(&token, probe.destination)),
+                Kind::New | Kind::FromUsedPort | Kind::Old(_) => socket
+                    .connect(probe.destination)
+                    .and_then(|()| socket.send(&token)),
+            };
             Client::Udp(socket)
         } else {
             let socket = bound(probe.route.version, Type::STREAM, probe.source_port)?;

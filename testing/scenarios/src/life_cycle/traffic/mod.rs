@@ -159,6 +159,15 @@ impl Traffic {
                 destination: route.version.at(address, route.port),
                 source_port,
             });
+            if model.carries_multicast(route) {
+                let group = self.stations[&route.server].join_own_group(address);
+                probes.push(Probe {
+                    route,
+                    kind: Kind::ToGroup(addresses[&route.client]),
+                    destination: (group, route.port).into(),
+                    source_port,
+                });
+            }
             if let Some(used_port) = self.stations[&route.client].used_ports[route.version as usize]
                 && route.protocol == PortProtocol::Udp
             {
@@ -221,7 +230,7 @@ impl Traffic {
 
     fn promise(&self, outcome: &Outcome, model: &Model) -> Promise {
         let age = match outcome.kind {
-            Kind::New | Kind::FromUsedPort => Age::New,
+            Kind::New | Kind::FromUsedPort | Kind::ToGroup(_) => Age::New,
             Kind::Old(_) => Age::Established,
         };
         model.promise(outcome.route, age, self.backend)

@@ -45,6 +45,14 @@ impl Station {
         })
     }
 
+    /// Joins the multicast group that belongs to its address, and returns that group
+    pub(super) fn join_own_group(&self, address: Ipv4Addr) -> Ipv4Addr {
+        let [_first, second, third, fourth] = address.octets();
+        let group = Ipv4Addr::new(239, second, third, fourth);
+        let _is_a_member_already = self.datagrams.join_multicast_v4(&group, &address);
+        group
+    }
+
     /// Returns true if ARP has the MAC address of a neighbor
     pub(super) fn knows(&self, neighbor: Ipv4Addr) -> bool {
         let table = enter(&self.namespace, || {
@@ -70,9 +78,14 @@ pub(super) fn bound(version: IpVersion, kind: Type, port: u16) -> Result<Socket>
 }
 
 /// Returns the addresses of the default range on the interfaces of a network namespace
+///
+/// The next hop of a route is left out, since each side of a partition may have it. It is the only /32.
 pub(crate) fn addresses_in(namespace: &Path) -> Result<Vec<Ipv4Addr>> {
     enter(namespace, || {
-        let all = getifaddrs()?.filter_map(|interface| Some(interface.address?.as_sockaddr_in()?.ip()));
+        let all = getifaddrs()?.filter_map(|interface| {
+            let is_next_hop = interface.netmask?.as_sockaddr_in()?.ip() == Ipv4Addr::BROADCAST;
+            (!is_next_hop).then_some(interface.address?.as_sockaddr_in()?.ip())
+        });
         Ok(all
             .filter(|address| matches!(address.octets(), [10, 32..48, ..]))
             .collect())

@@ -1,0 +1,318 @@
+//! Containers reach a LAN through two routers, and the selected ones under one egress address.
+//!
+//! ```text
+//! underlay ──┬────────┬─────────┬─────────┬────────┐
+//!          worker  refuser   router1   router2   server
+//! LAN                           └─────────┴────────┘
+//! ```
+//!
+//! The server is the default gateway of the first two hosts, so it also sees the packets that miss their route.
+
+use std::net::Ipv4Addr;
+
+use anyhow::{Context as _, Result, ensure};
+use lab::ipv6::IpVersion;
+use lab::namespace::Namespace;
+use lab::requirement::Kernel;
+use lab::topology::{ETHERNET, Host, Lab};
+use lab::wait::PATIENCE;
+use lab::weave::Launch;
+use serde_json::Value;
+
+use super::workloads::{Workloads, describe_pods, only_open_port};
+use super::{
+    CLOSED_PORT, Connection, OPEN_PORT, Switch, Wire, ctl, ensure_lost, eventually, refuses, wait_code,
+    wait_listed,
+};
+use crate::policies::{apply, policy};
+use crate::scenario::Scenario;
+
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "routes",
+    "containers and pods use a route and an egress address, whose connections survive a router's stop and death",
+    |lab| act(lab, Wire::Clear),
+)
+.on(Kernel::Any);
+
+pub(crate) const ENCRYPTED: Scenario = Scenario::new(
+    "routes-encrypted",
+    "routes and egress addresses fail over between hosts with a password",
+    |lab| act(lab, Wire::Encrypted),
+)
+.on(Kernel::Any);
+
+const PREFIXES: [(IpVersion, &str); 2] = [
+    (IpVersion::V4, "192.168.102.0/24"),
+    (IpVersion::V6, "2001:db8:66::/64"),
+];
+const SERVER: Ipv4Addr = Ipv4Addr::new(192, 168, 102, 5);
+const EGRESS: Ipv4Addr = Ipv4Addr::new(192, 168, 102, 100);
+const SELECTOR: &str = "--selector=app=billing";
+
+/// Arguments that `route advertise` refuses, each with a part of its message
+const BAD_OFFERS: &[(&str, &str)] = &[
+    ("0.0.0.0/0", "selector"),
+    ("10.0.0.0/8", "selector"),
+    ("192.168.101.0/24", "selector"),
+    ("192.168.102.0/33", "192.168.102.0/33"),
+    ("192.168.102.0/24 --source=192.168.102.100", "selector"),
+    (
+        "192.168.102.0/24 --selector=app=a --source=2001:db8:66::64",
+        "source",
+    ),
+    (
+        "192.168.102.0/24 --selector=a=1,b=1,c=1,d=1,e=1,f=1,g=1,h=1,i=1",
+        "8",
+    ),
+];
+
+/// A host with workloads of the selected app and of another one
+struct Site {
+    host: Host,
+    billing: Workloads,
+    other: Workloads,
+}
+
+struct Stage {
+    launch: Launch,
+    underlay: Switch,
+    lan: Switch,
+    server: Host,
+    router1: Site,
+    router2: Site,
+    worker: Site,
+    /// Accepts no routes
+    refuser: Site,
+}
+
+fn act(lab: &mut Lab, wire: Wire) -> Result<()> {
+    let stage = Stage::new(lab, wire)?;
+    for (arguments, text) in BAD_OFFERS {
+        refuses(&stage.router1.host, &format!("route advertise {arguments}"), text)?;
+    }
+    stage.routes_all().context("a plain route")?;
+    stage.translates_selected(lab).context("an egress address")?;
+    stage.fails_over().context("failover")?;
+    stage.loses_packets().context("without a router")?;
+    stage.leaves_nothing().context("the end of the routes")
+}
+
+impl Stage {
+    fn new(lab: &mut Lab, wire: Wire) -> Result<Self> {
+        let [router1, router2, worker, refuser, server] =
+            lab.hosts_on_segment(["router1", "router2", "worker", "refuser", "server"])?;
+        let underlay = Switch::last(lab)?;
+        lab.segment(&[&router1, &router2, &server], ETHERNET)?;
+        lab.all_hosts().iter().try_for_each(Host::add_ipv6)?;
+        for router in [&router1, &router2] {
+            router.namespace().sysctl("ipv4/ip_forward", "1")?;
+        }
+        for version in IpVersion::ALL {
+            for host in [&worker, &refuser] {
+                host.sh(&format!(
+                    "ip route add default via {}",
+                    version.of(server.address()?)
+                ))?;
+            }
+        }
+        let accepted = PREFIXES.map(|(_version, prefix)| prefix).join(",");
+        let launch = wire.launch().flag(&format!("--accept-routes={accepted}"));
+        worker.launch(&launch)?;
+        let launch = launch.peer(worker.address()?);
+        router1.launch(&launch)?;
+        router2.launch(&launch)?;
+        refuser.launch(&wire.launch().peer(worker.address()?))?;
+        for host in [&router2, &worker, &refuser] {
+            router1.wait_path(host, wire.path(), PATIENCE)?;
+        }
+        apply(&worker, &[policy("clients", only_open_port())])?;
+        Ok(Self {
+            launch,
+            underlay,
+            lan: Switch::last(lab)?,
+            server,
+            router1: Site::new(lab, router1)?,
+            router2: Site::new(lab, router2)?,
+            worker: Site::new(lab, worker)?,
+            refuser: Site::new(lab, refuser)?,
+        })
+    }
+
+    fn routes_all(&self) -> Result<()> {
+        for (_version, prefix) in PREFIXES {
+            ctl(&self.router1.host, &format!("route advertise {prefix}"))?;
+        }
+        let masqueraded = self.router1.own_source()?;
+        self.connect(&self.worker.other.both(), masqueraded)?;
+        self.connect(&self.router1.other.both(), masqueraded)?;
+        self.connect(&[&self.router2.other.container], masqueraded)?;
+        // A host on the LAN keeps its direct way for pods, and no host uses the route itself.
+        self.connect(&[&self.router2.other.pod], self.router2.own_source()?)?;
+        self.connect(&[self.worker.host.namespace()], self.worker.own_source()?)?;
+        self.connect(&[&self.refuser.other.pod], self.refuser.own_source()?)?;
+        self.ensure_lost(&[&self.refuser.other.container], OPEN_PORT)?;
+        self.ensure_lost(&self.worker.other.both(), CLOSED_PORT)?;
+        let why =
+            self.worker
+                .host
+                .weavectl(&["why", self.worker.other.container.name(), &SERVER.to_string()])?;
+        ensure!(why.stdout.contains("router1"), "{why}");
+        for (_version, prefix) in PREFIXES {
+            ctl(&self.router1.host, &format!("route withdraw {prefix}"))?;
+        }
+        [&self.router1, &self.router2, &self.worker]
+            .into_iter()
+            .try_for_each(Site::wait_clean)
+    }
+
+    fn translates_selected(&self, lab: &mut Lab) -> Result<()> {
+        self.router1.advertise_egress()?;
+        self.router2.wait_routers(&self.router1, 0)?;
+        self.router2.advertise_egress()?;
+        self.worker.wait_routers(&self.router1, 1)?;
+        let sites = [&self.router1, &self.router2, &self.worker];
+        for site in sites {
+            self.connect(&site.billing.both(), EGRESS)?;
+            self.connect(&[&site.other.pod], site.own_source()?)?;
+        }
+        self.ensure_lost(&sites.map(|site| &site.other.container), OPEN_PORT)?;
+        self.ensure_lost(&sites.map(|site| site.billing.both()).concat(), CLOSED_PORT)?;
+        self.connect(&[&self.refuser.billing.pod], self.refuser.own_source()?)?;
+        wait_code(&self.refuser.host, "route_unused")?;
+        let late = Workloads::new(lab, &self.worker.host, "late", "billing")?;
+        self.connect(&late.both(), EGRESS).map(drop)
+    }
+
+    fn fails_over(&self) -> Result<()> {
+        let connections = self.connect(&self.worker.billing.both(), EGRESS)?;
+        let survive = || connections.iter().try_for_each(Connection::exchange);
+        self.router1.host.stop()?;
+        survive().context("after a stop")?;
+        self.router1.host.launch(&self.launch)?;
+        self.worker.wait_routers(&self.router2, 1)?;
+        for router in [&self.router1, &self.router2] {
+            self.connect(&router.billing.both(), EGRESS)?;
+        }
+        survive().context("after the return")?;
+        let addresses = self.router1.host.sh("ip -brief address")?;
+        ensure!(
+            !addresses.contains(&EGRESS.to_string()),
+            "the standby has\n{addresses}"
+        );
+
+        self.router2.host.kill_weaved()?;
+        self.underlay.cut(&self.router2.host)?;
+        self.lan.cut(&self.router2.host)?;
+        survive().context("after a death")?;
+        self.connect(&self.router1.billing.both(), EGRESS).map(drop)
+    }
+
+    fn loses_packets(&self) -> Result<()> {
+        self.lan.set_port(&self.router1.host, &["down"])?;
+        wait_code(&self.router1.host, "router_fault")?;
+        wait_code(&self.worker.host, "route_down")?;
+        self.ensure_lost(&self.worker.billing.both(), OPEN_PORT)?;
+        self.connect(&[&self.worker.other.pod], self.worker.own_source()?)?;
+        self.lan.set_port(&self.router1.host, &["up"])?;
+        self.connect(&self.worker.billing.both(), EGRESS).map(drop)
+    }
+
+    fn leaves_nothing(&self) -> Result<()> {
+        eventually("the dead router is removed", || {
+            ctl(&self.worker.host, "rmpeer router2")
+        })?;
+        for (_version, prefix) in PREFIXES {
+            ctl(&self.router1.host, &format!("route withdraw {prefix} {SELECTOR}"))?;
+        }
+        wait_listed(&self.worker.host, "route ls", <[Value]>::is_empty)?;
+        self.router1.wait_clean()?;
+        self.worker.wait_clean()?;
+        self.connect(&[&self.worker.billing.pod], self.worker.own_source()?)?;
+
+        self.router1.advertise_egress()?;
+        self.connect(&self.worker.billing.both(), EGRESS)?;
+        for site in [&self.worker, &self.router1] {
+            ctl(&site.host, "reset --force")?;
+            site.wait_clean().context("after a reset")?;
+        }
+        wait_listed(&self.refuser.host, "route ls", <[Value]>::is_empty)
+    }
+
+    /// Waits until the server sees each client with this source, in both versions of IP
+    fn connect(&self, clients: &[&Namespace], source: Ipv4Addr) -> Result<Vec<Connection>> {
+        let server = self.server.namespace();
+        let pairs = clients
+            .iter()
+            .flat_map(|client| IpVersion::ALL.map(|version| (client, version)));
+        pairs
+            .map(|(client, version)| Connection::wait(client, version.of(SERVER), server, version.of(source)))
+            .collect()
+    }
+
+    fn ensure_lost(&self, clients: &[&Namespace], port: u16) -> Result<()> {
+        IpVersion::ALL
+            .into_iter()
+            .try_for_each(|version| ensure_lost(clients, version.at(SERVER, port), self.server.namespace()))
+    }
+}
+
+impl Site {
+    fn new(lab: &mut Lab, host: Host) -> Result<Self> {
+        describe_pods(&host)?;
+        Ok(Self {
+            billing: Workloads::new(lab, &host, "billing", "billing")?,
+            other: Workloads::new(lab, &host, "other", "other")?,
+            host,
+        })
+    }
+
+    /// Returns the source of the host's own packets to the server
+    fn own_source(&self) -> Result<Ipv4Addr> {
+        Ok(self.host.legs().last().context("a host without links")?.address)
+    }
+
+    fn advertise_egress(&self) -> Result<()> {
+        for (version, prefix) in PREFIXES {
+            ctl(
+                &self.host,
+                &format!(
+                    "route advertise {prefix} {SELECTOR} --source={}",
+                    version.of(EGRESS)
+                ),
+            )?;
+        }
+        Ok(())
+    }
+
+    /// Waits until the host lists both routes with this active router and this number of standbys
+    fn wait_routers(&self, active: &Self, standbys: usize) -> Result<()> {
+        let is_settled = |route: &Value| {
+            let routers = route["routers"].as_array().into_iter().flatten();
+            route["active"]["nickname"] == active.host.name()
+                && routers.filter(|router| router["state"] == "standby").count() == standbys
+        };
+        wait_listed(&self.host, "route ls", |routes| {
+            routes.len() == PREFIXES.len() && routes.iter().all(is_settled)
+        })
+    }
+
+    /// Waits until the kernel has no rule, route, table or floating address for the host and its containers
+    fn wait_clean(&self) -> Result<()> {
+        let script =
+            "{ ip -4 rule; ip -6 rule; ip route show table all; } | grep -E '(lookup|table) [0-9]|proto 87'
+                      ip -oneline address show scope global | grep -E '/(32|128) '
+                      nft list tables | grep weave-routes";
+        for namespace in [
+            self.host.namespace(),
+            &self.billing.container,
+            &self.other.container,
+        ] {
+            eventually(&format!("nothing is left in {}", namespace.name()), || {
+                let left = namespace.run(&["sh", "-c", script])?;
+                ensure!(left.stdout.is_empty() && left.stderr.is_empty(), "{left}");
+                Ok(())
+            })?;
+        }
+        Ok(())
+    }
+}
