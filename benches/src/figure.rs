@@ -72,6 +72,8 @@ pub enum Measure {
     Ipv6,
     /// Projects that move from a failed host
     Failover,
+    /// Reserved addresses and routers that change their host, and the cost of a route
+    Moves,
     /// A small flow over the sleeve, beside restarts and overload
     Stress,
 }
@@ -98,7 +100,7 @@ impl Figure {
 
 impl Measure {
     /// All, in order of execution
-    pub const ALL: [Self; 19] = [
+    pub const ALL: [Self; 20] = [
         Self::Stream,
         Self::PacedStream,
         Self::Streams,
@@ -117,6 +119,7 @@ impl Measure {
         Self::Policies,
         Self::Ipv6,
         Self::Failover,
+        Self::Moves,
         Self::Stress,
     ];
 
@@ -141,6 +144,7 @@ impl Measure {
             Self::Policies => "network policies",
             Self::Ipv6 => "IPv6",
             Self::Failover => "loss of a host",
+            Self::Moves => "moves of addresses and routers",
             Self::Stress => "restarts and overload",
         }
     }
@@ -160,6 +164,7 @@ impl Measure {
                 | Self::Policies
                 | Self::Ipv6
                 | Self::Failover
+                | Self::Moves
                 | Self::Stress
         )
     }

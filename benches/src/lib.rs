@@ -18,6 +18,7 @@
 //! | [`names`] | DNS queries to a weaved |
 //! | [`containers`] | starts of Docker containers |
 //! | [`failover`] | projects that move from a failed host |
+//! | [`moves`] | reserved addresses and routers that change their host |
 //! | [`stress`] | a small flow beside restarts and overload |
 //! | [`scale`] | networks of many hosts |
 //! | [`report`], [`target`], [`plot`] | results: tables, verdicts, charts |
@@ -46,6 +47,7 @@ pub mod idle;
 pub mod load;
 pub mod machine;
 pub mod measure;
+pub mod moves;
 pub mod names;
 pub mod page;
 pub mod path;

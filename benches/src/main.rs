@@ -15,6 +15,7 @@ use benches::figure::Measure;
 use benches::path::Way;
 use benches::plan::Plan;
 use benches::report::Report;
+use benches::table::Table;
 use benches::{page, plot, run, scale, target, traffic};
 use clap::builder::PossibleValuesParser;
 use clap::{Parser, Subcommand};
@@ -69,6 +70,18 @@ enum Command {
         /// Write a chart of the results to this file
         #[arg(long, value_name = "FILE")]
         svg: Option<PathBuf>,
+    },
+    /// Measure what the start of a container beside 110 others costs real hosts, and who gets its ARP and multicast
+    FullHosts {
+        /// Numbers of hosts, 3 to 250 each
+        #[arg(long, value_name = "COUNT,...", value_delimiter = ',', default_values_t = [3, 40], value_parser = clap::value_parser!(u8).range(3..=250))]
+        hosts: Vec<u8>,
+    },
+    /// Measure one weaved with 110 containers among simulated peers with as many each
+    Simulated {
+        /// Numbers of peers, 9 to 1000 each
+        #[arg(long, value_name = "COUNT,...", value_delimiter = ',', default_values_t = [9, 1000], value_parser = clap::value_parser!(u16).range(9..=1000))]
+        peers: Vec<u16>,
     },
     /// Measure pools, new connections and real applications: on a bridge, and in a guest with Open vSwitch
     #[command(aliases = ["accelerator", "instructions"])]
@@ -146,6 +159,8 @@ fn run(args: &Args) -> Result<()> {
             let setup = scale::Setup::new(*ring, *mixed);
             scale(hosts, &setup, *with_previous, json.as_deref(), svg.as_deref())
         }
+        Some(Command::FullHosts { hosts }) => print_table(|log| scale::full_hosts::measure(hosts, log)),
+        Some(Command::Simulated { peers }) => print_table(|log| scale::simulated::measure(peers, log)),
         Some(Command::Traffic { shape, rounds, json }) => measure_traffic(shape, *rounds, json.as_deref()),
         Some(Command::Report { runs, json, svg }) => show(&read(runs)?, json.as_deref(), svg.as_deref()),
         Some(Command::Publish { docs, runs, command }) => {
@@ -197,6 +212,12 @@ fn scale(
         write(json, serde_json::to_string_pretty(&report)?)?;
     }
     write(svg, plot::scale(&report.networks))
+}
+
+fn print_table(measure: impl FnOnce(fn(&str)) -> Result<Table>) -> Result<()> {
+    prepare_lab()?;
+    print!("{}", measure(|line| eprintln!("{line}"))?);
+    Ok(())
 }
 
 fn prepare_lab() -> Result<()> {

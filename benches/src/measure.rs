@@ -63,6 +63,7 @@ impl Lengths {
             | Measure::Policies
             | Measure::Ipv6
             | Measure::Failover
+            | Measure::Moves
             | Measure::Stress => Duration::ZERO,
         }
     }
@@ -149,6 +150,7 @@ pub fn measure_path(measure: Measure, path: &Path, lengths: &Lengths) -> Result<
         | Measure::Policies
         | Measure::Ipv6
         | Measure::Failover
+        | Measure::Moves
         | Measure::Stress => Vec::new(),
     };
     Ok(figures)

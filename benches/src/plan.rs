@@ -59,6 +59,7 @@ impl Plan {
                             | Measure::Policies
                             | Measure::Ipv6
                             | Measure::Failover
+                            | Measure::Moves
                             | Measure::Stress
                     )
                 })
@@ -140,6 +141,7 @@ impl Plan {
             if_wanted(Measure::Pods, true, PODS),
             if_wanted(Measure::Ipv6, true, IPV6 * setups),
             if_wanted(Measure::Failover, true, FAILOVER * setups),
+            if_wanted(Measure::Moves, true, MOVES * setups),
             if_wanted(Measure::Stress, true, STRESS * setups),
             if_wanted(
                 Measure::Policies,
@@ -182,6 +184,9 @@ const PODS: Duration = Duration::from_secs(150);
 
 /// Expected duration of one round with the loss of a host
 const FAILOVER: Duration = Duration::from_secs(45);
+
+/// Expected duration of one round with moves of addresses and routers
+const MOVES: Duration = Duration::from_secs(90);
 
 /// Expected duration of one round with restarts and overload
 const STRESS: Duration = Duration::from_secs(110);

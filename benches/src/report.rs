@@ -21,7 +21,7 @@ use crate::scale::{self, Scale};
 use crate::series::Series;
 use crate::table::Table;
 use crate::traffic::{self, ShapeCosts};
-use crate::{control, failover, stress};
+use crate::{control, failover, moves, stress};
 
 /// All results of one run
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
@@ -60,6 +60,9 @@ pub struct Report {
     /// Projects that move from a failed host, one sample per round, if measured
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub failovers: Vec<failover::Failover>,
+    /// Moves of addresses and routers, one sample per round, if measured
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub moves: Vec<moves::Moves>,
     /// A small flow beside restarts and overload, one sample per round, if measured
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stress: Vec<stress::Stress>,
@@ -98,6 +101,7 @@ pub(crate) enum Part {
     Names,
     Containers,
     Failover,
+    Moves,
     Stress,
     Pods,
     Policies,
@@ -107,7 +111,7 @@ pub(crate) enum Part {
 }
 
 /// All parts with their headings, in the order of the text
-pub(crate) const PARTS: [(Part, &str); 15] = [
+pub(crate) const PARTS: [(Part, &str); 16] = [
     (Part::Traffic, "Traffic of applications"),
     (Part::Paths, "Paths"),
     (Part::Newcomers, "New containers"),
@@ -117,6 +121,7 @@ pub(crate) const PARTS: [(Part, &str); 15] = [
     (Part::Names, "DNS"),
     (Part::Containers, "Docker"),
     (Part::Failover, "Loss of a host"),
+    (Part::Moves, "Moves of addresses and routers"),
     (Part::Stress, "Restarts and overload"),
     (Part::Pods, "Kubernetes"),
     (Part::Policies, "Network policies"),
@@ -239,6 +244,7 @@ impl Report {
                 .map(|docker| containers::table(docker, &self.containers))
                 .to_vec(),
             Part::Failover => vec![failover::table(&self.failovers)],
+            Part::Moves => vec![moves::table(&self.moves)],
             Part::Stress => vec![stress::table(&self.stress)],
             Part::Pods => self.pods.as_ref()?.tables(),
             Part::Policies => vec![
@@ -274,6 +280,7 @@ impl Report {
             Part::Names => (self.names, self.forwarding) = Default::default(),
             Part::Containers => self.containers.clear(),
             Part::Failover => self.failovers.clear(),
+            Part::Moves => self.moves.clear(),
             Part::Stress => self.stress.clear(),
             Part::Pods => self.pods = None,
             Part::Policies => (self.policies, self.policy_costs, self.policy_attaches) = (None, None, None),

@@ -20,7 +20,7 @@ use crate::path::{Path, Tally, Way};
 use crate::plan::Plan;
 use crate::pods;
 use crate::report::{Report, Row};
-use crate::{containers, failover};
+use crate::{containers, failover, moves};
 
 /// Executes a plan; reports progress to `log`
 pub fn run(plan: &Plan, mut log: impl FnMut(&str)) -> Result<Report> {
@@ -108,6 +108,7 @@ pub fn run(plan: &Plan, mut log: impl FnMut(&str)) -> Result<Report> {
     report.ipv6 = rounds(plan, Measure::Ipv6, &mut log, || {
         pods::ipv6::measure(&mut Lab::new()?)
     });
+    report.moves = rounds(plan, Measure::Moves, &mut log, moves::measure);
     if !report.machine.is_guest {
         report.failovers = rounds(plan, Measure::Failover, &mut log, failover::measure);
         report.stress = rounds(plan, Measure::Stress, &mut log, crate::stress::measure);

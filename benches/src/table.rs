@@ -7,6 +7,9 @@ use crate::series::Series;
 /// Label of a row, and its value in a round
 pub(crate) type Line<T> = (&'static str, fn(&T) -> f64);
 
+/// The results of one run, with their labels
+pub(crate) type Figures = Vec<(&'static str, f64)>;
+
 /// A table; all rows have as many cells as the header
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Table {
@@ -32,6 +35,36 @@ impl Table {
             table.row([(*label).to_owned(), series.to_string()]);
         }
         (!rounds.is_empty()).then_some(table)
+    }
+
+    /// Creates a table with a column for each run, and one for the last run relative to the first
+    pub(crate) fn of_sizes(title: &str, runs: &[(usize, Figures)]) -> Self {
+        let sizes = Vec::from_iter(runs.iter().map(|(size, _figures)| size.to_string()));
+        let mut table = Self::new(
+            [title]
+                .into_iter()
+                .chain(sizes.iter().map(String::as_str))
+                .chain(["ratio"]),
+        );
+        for (line, (label, first)) in runs
+            .first()
+            .into_iter()
+            .flat_map(|(_size, figures)| figures)
+            .enumerate()
+        {
+            let values = runs.iter().map(|(_size, figures)| figures[line].1);
+            let ratio = values
+                .clone()
+                .next_back()
+                .filter(|_last| *first > 0.0)
+                .map(|last| last / first);
+            let cells = values
+                .map(Some)
+                .chain([ratio])
+                .map(|value| value.map_or_else(|| "-".to_owned(), |value| format!("{value:.2}")));
+            table.row([(*label).to_owned()].into_iter().chain(cells));
+        }
+        table
     }
 
     /// Adds a row

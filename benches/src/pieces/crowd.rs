@@ -207,12 +207,29 @@ impl Crowd {
         outputs
     }
 
-    /// Returns the numbers of a peer's neighbors
     fn linked(&self, number: usize) -> Vec<usize> {
-        let count = self.peers.len();
-        let mut linked: Vec<usize> = match self.around {
-            Around::Full => (0..count).collect(),
-            Around::Sparse => {
+        self.around.linked(number, self.peers.len())
+    }
+
+    fn record(&self, number: usize) -> PeerRecord {
+        let peer = &self.peers[number];
+        let neighbors = self
+            .linked(number)
+            .into_iter()
+            .map(|other| (other, self.peers[other].name));
+        PeerRecord {
+            version: peer.version,
+            ..record(number, &peer.identity, neighbors)
+        }
+    }
+}
+
+impl Around {
+    /// Returns the numbers of a peer's neighbors among `count` peers
+    pub(crate) fn linked(self, number: usize, count: usize) -> Vec<usize> {
+        let mut linked: Vec<usize> = match self {
+            Self::Full => (0..count).collect(),
+            Self::Sparse => {
                 let ways = CHORDS.iter().map(|chord| chord % count);
                 ways.flat_map(|chord| [(number + chord) % count, (number + count - chord) % count])
                     .collect()
@@ -223,31 +240,35 @@ impl Crowd {
         linked.dedup();
         linked
     }
+}
 
-    fn record(&self, number: usize) -> PeerRecord {
-        let peer = &self.peers[number];
-        let link = |other: usize| {
-            let link = Link {
-                address: address(other),
-                outbound: other < number,
-                established: true,
-                stopped: false,
-            };
-            (self.peers[other].name, link)
+/// Returns a record that replaces the one of the peer's own mesh
+pub(crate) fn record(
+    number: usize,
+    identity: &Identity,
+    neighbors: impl Iterator<Item = (usize, PeerName)>,
+) -> PeerRecord {
+    let link = |(other, name)| {
+        let link = Link {
+            address: address(other),
+            outbound: other < number,
+            established: true,
+            stopped: false,
         };
-        PeerRecord {
-            name: peer.name,
-            key: peer.identity.key(),
-            nickname: format!("host{number}").parse().expect("a nickname"),
-            uid: Uid(number as u64),
-            epoch: 2,
-            version: peer.version,
-            short_id: ShortId::truncated(number as u16),
-            addresses: vec![address(number)],
-            connections: self.linked(number).into_iter().map(link).collect(),
-            disputes: vec![],
-            signature: Signature::default(),
-        }
+        (name, link)
+    };
+    PeerRecord {
+        name: identity.peer_name(),
+        key: identity.key(),
+        nickname: format!("host{number}").parse().expect("a nickname"),
+        uid: Uid(number as u64),
+        epoch: 2,
+        version: 1,
+        short_id: ShortId::truncated(number as u16),
+        addresses: vec![address(number)],
+        connections: neighbors.map(link).collect(),
+        disputes: vec![],
+        signature: Signature::default(),
     }
 }
 

@@ -106,7 +106,7 @@ impl Star {
     }
 }
 
-pub(super) fn key(number: u16) -> Identity {
+pub(crate) fn key(number: u16) -> Identity {
     Identity::generate(&mut StdRng::seed_from_u64(number.into()))
 }
 
@@ -125,8 +125,8 @@ fn star(peers: u16, now: Instant) -> (Mesh, PeerName) {
     (hub, last)
 }
 
-/// Connects a leaf with a path, and exchanges its record
-fn meet(hub: &mut Mesh, leaf: &mut Mesh, number: u16, now: Instant) {
+/// Connects a leaf with a path, and exchanges its record; returns the id of the connection on both sides
+pub(crate) fn meet(hub: &mut Mesh, leaf: &mut Mesh, number: u16, now: Instant) -> [ConnId; 2] {
     let (here, there) = connect(hub, leaf, number, now);
     let (hub_name, leaf_name) = (hub.name(), leaf.name());
     exchange(hub, here, leaf, there, now);
@@ -135,30 +135,31 @@ fn meet(hub: &mut Mesh, leaf: &mut Mesh, number: u16, now: Instant) {
     let told = now + Timers::default().flood;
     leaf.handle_timeout(told);
     exchange(hub, here, leaf, there, told);
+    [here, there]
 }
 
 /// Opens a connection from a leaf, without any bytes on it; returns its id on both sides
-pub(super) fn connect(hub: &mut Mesh, leaf: &mut Mesh, number: u16, now: Instant) -> (ConnId, ConnId) {
+pub(crate) fn connect(hub: &mut Mesh, leaf: &mut Mesh, number: u16, now: Instant) -> (ConnId, ConnId) {
     let hub_at = SocketAddr::from((Ipv4Addr::new(192, 0, 2, 1), PORT));
     let leaf_at = SocketAddr::from((Ipv4Addr::from(0xc612_0000 + u32::from(number)), 40_000));
-    leaf.set_targets(
-        vec![hub_at.to_string().parse().expect("an address is a target")],
-        true,
-        now,
-    );
-    leaf.handle_timeout(now);
-    let dial = std::iter::from_fn(|| leaf.poll_output()).find_map(|output| match output {
-        Output::Dial { dial, .. } => Some(dial),
-        Output::Send { .. } | Output::Close { .. } | Output::Event(_) => None,
-    });
-    let dial = dial.expect("a target is dialed at once");
-    let there = leaf
-        .dialed(dial, Ok((leaf_at, hub_at)), now)
-        .expect("it wanted that");
+    let there = dialed(leaf, leaf_at, hub_at, now);
     let here = hub
         .accepted(hub_at, leaf_at, now)
         .expect("one handshake at a time");
     (here, there)
+}
+
+/// Has a mesh dial, and reports this connection as the result
+pub(crate) fn dialed(mesh: &mut Mesh, local: SocketAddr, remote: SocketAddr, now: Instant) -> ConnId {
+    mesh.set_targets(vec![remote.into()], true, now);
+    mesh.handle_timeout(now);
+    let dial = std::iter::from_fn(|| mesh.poll_output()).find_map(|output| match output {
+        Output::Dial { dial, .. } => Some(dial),
+        Output::Send { .. } | Output::Close { .. } | Output::Event(_) => None,
+    });
+    let dial = dial.expect("a target is dialed at once");
+    mesh.dialed(dial, Ok((local, remote)), now)
+        .expect("it wanted that")
 }
 
 /// Exchanges bytes until both sides are idle
@@ -174,7 +175,7 @@ fn exchange(hub: &mut Mesh, here: ConnId, leaf: &mut Mesh, there: ConnId, now: I
 }
 
 /// Returns the bytes to send on a connection; ignores all other outputs
-fn bytes(mesh: &mut Mesh, conn: ConnId) -> Vec<u8> {
+pub(crate) fn bytes(mesh: &mut Mesh, conn: ConnId) -> Vec<u8> {
     let mut sent = Vec::new();
     while let Some(output) = mesh.poll_output() {
         match output {
@@ -193,10 +194,18 @@ fn mesh(number: u16, now: Instant) -> Mesh {
 }
 
 /// Creates the mesh of a peer
-pub(super) fn mesh_with(number: u16, timers: Timers, mode: MeshMode, discovery: bool, now: Instant) -> Mesh {
+pub(crate) fn mesh_with(number: u16, timers: Timers, mode: MeshMode, discovery: bool, now: Instant) -> Mesh {
+    Mesh::new(
+        config(number, timers, mode, discovery),
+        StdRng::seed_from_u64(number.into()),
+        now,
+    )
+}
+
+pub(crate) fn config(number: u16, timers: Timers, mode: MeshMode, discovery: bool) -> Config {
     let mut rng = StdRng::seed_from_u64(number.into());
     let identity = Identity::generate(&mut rng);
-    let config = Config {
+    Config {
         name: identity.peer_name(),
         nickname: format!("host{number}").parse().expect("a nickname"),
         identity,
@@ -223,8 +232,7 @@ pub(super) fn mesh_with(number: u16, timers: Timers, mode: MeshMode, discovery: 
         },
         held: vec![],
         timers,
-    };
-    Mesh::new(config, rng, now)
+    }
 }
 
 fn patient() -> Timers {
@@ -235,7 +243,7 @@ fn patient() -> Timers {
 }
 
 /// Returns the timers of a mesh whose neighbors may be silent forever
-pub(super) fn without_silence() -> Timers {
+pub(crate) fn without_silence() -> Timers {
     Timers {
         keepalive: NEVER,
         silence: NEVER,
@@ -246,4 +254,4 @@ pub(super) fn without_silence() -> Timers {
 
 const NEVER: Duration = Duration::from_secs(1_000_000);
 
-pub(super) const PORT: u16 = 6783;
+pub(crate) const PORT: u16 = 6783;

@@ -31,7 +31,7 @@ pub struct PolicyCosts {
 }
 
 /// A client, a server, and the address of that
-pub(super) type Path<'a> = (&'a Namespace, &'a Namespace, IpAddr);
+pub(crate) type Path<'a> = (&'a Namespace, &'a Namespace, IpAddr);
 
 /// Returns a policy; the last one for the real pods allows their traffic, by a selector with half of all pods
 pub(crate) fn policy(n: usize) -> Value {
@@ -105,7 +105,7 @@ pub(crate) fn apply(host: &Host, policies: impl Iterator<Item = Value>) -> Resul
 }
 
 /// Returns the times of the first path, relative to those of the second; they take turns
-pub(super) fn compare(paths: [Path<'_>; 2]) -> Result<PolicyCosts> {
+pub(crate) fn compare(paths: [Path<'_>; 2]) -> Result<PolicyCosts> {
     let [first, second] =
         paths.map(|(_client, server, address)| server.enter(|| Ok(TcpListener::bind((address, 0))?)));
     let ends = [(paths[0].0, first?), (paths[1].0, second?)];

@@ -1,7 +1,10 @@
 //! Networks of many hosts on this machine: how soon they agree, and the cost of each.
 
 mod direct;
+pub mod full_hosts;
 mod network;
+pub mod simulated;
+mod workload;
 
 use std::time::{Duration, Instant};
 

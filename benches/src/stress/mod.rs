@@ -1,6 +1,6 @@
 //! A small flow beside a restart, an overloaded link, and an overloaded weaved.
 
-mod probe;
+pub(crate) mod probe;
 
 use std::net::UdpSocket;
 use std::thread::sleep;

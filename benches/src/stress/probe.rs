@@ -14,21 +14,21 @@ use crate::series::Series;
 const LINGER: Duration = Duration::from_secs(1);
 
 /// A client and its server
-pub(super) struct Probe {
+pub(crate) struct Probe {
     client: UdpSocket,
     server: UdpSocket,
     interval: Duration,
 }
 
 /// The observations of the client
-pub(super) struct Echoes {
-    pub(super) lost: usize,
-    pub(super) longest_silence_ms: f64,
-    pub(super) median_ms: f64,
+pub(crate) struct Echoes {
+    pub(crate) lost: usize,
+    pub(crate) longest_silence_ms: f64,
+    pub(crate) median_ms: f64,
 }
 
 impl Probe {
-    pub(super) fn open(
+    pub(crate) fn open(
         from: &Namespace,
         to: &Namespace,
         address: Ipv4Addr,
@@ -48,7 +48,7 @@ impl Probe {
     }
 
     /// Sends datagrams for as long as `event` runs
-    pub(super) fn during<T>(&self, event: impl FnOnce() -> Result<T>) -> Result<(Echoes, T)> {
+    pub(crate) fn during<T>(&self, event: impl FnOnce() -> Result<T>) -> Result<(Echoes, T)> {
         let has_ended = AtomicBool::new(false);
         let begun = Instant::now();
         let mut sent = 0_usize;

@@ -29,6 +29,7 @@ pub(super) fn targets() -> impl Iterator<Item = Target> {
         .chain(others())
         .chain(policies())
         .chain(docker_commands())
+        .chain(moves())
         .chain(stress())
 }
 
@@ -347,6 +348,31 @@ fn docker_commands() -> [Target; 3] {
             "compose up of the projects of a failed host, relative to a healthy network",
             (Native, AtMost(1.5), "×"),
             |report| Some(report.failovers.iter().map(Failover::ratio).collect()),
+        ),
+    ]
+}
+
+fn moves() -> [Target; 4] {
+    [
+        target(
+            "from a host's death until a replacement has its reserved address",
+            (Everywhere, AtMost(5.0), " s"),
+            |report| Some(report.moves.iter().map(|round| round.replacement).collect()),
+        ),
+        target(
+            "gap of echoes when the active router dies",
+            (Everywhere, AtMost(3.0), " s"),
+            |report| Some(report.moves.iter().map(|round| round.gap_at_death).collect()),
+        ),
+        target(
+            "gap of echoes at a stop of the active router",
+            (Everywhere, AtMost(0.1), " s"),
+            |report| Some(report.moves.iter().map(|round| round.gap_at_stop).collect()),
+        ),
+        target(
+            "time of a routed stream, relative to a route made by hand",
+            (Everywhere, AtMost(1.05), "×"),
+            |report| Some(report.moves.iter().map(|round| round.stream).collect()),
         ),
     ]
 }
