@@ -6,7 +6,8 @@ use std::{fs, io};
 use model::Mac;
 use rtnetlink::packet_route::link::{LinkAttribute, LinkFlags};
 
-use crate::{Links, Netns};
+use crate::rtnl::state;
+use crate::{LinkKind, Links, Netns};
 
 const TABLES: &str = "/proc/thread-self/net";
 
@@ -32,13 +33,14 @@ impl Netns {
             let mut rows = routed.iter().flatten().flat_map(|table| table.lines());
             rows.any(|row| row.split_whitespace().nth(1) == Some(name))
         };
+        // A datapath makes its own device promiscuous.
+        let is_of_datapath = state::link(&link).is_some_and(|device| device.kind == LinkKind::Openvswitch);
         let shows_need = |attribute: &LinkAttribute| {
             matches!(
                 attribute,
-                LinkAttribute::AllMulticast(1..)
-                    | LinkAttribute::Promiscuity(1..)
-                    | LinkAttribute::Controller(_)
-            ) || matches!(attribute, LinkAttribute::IfName(name) if is_routed(name))
+                LinkAttribute::AllMulticast(1..) | LinkAttribute::Controller(_)
+            ) || matches!(attribute, LinkAttribute::Promiscuity(count) if *count > u32::from(is_of_datapath))
+                || matches!(attribute, LinkAttribute::IfName(name) if is_routed(name))
         };
         if link.header.flags.contains(LinkFlags::Allmulti)
             || link.attributes.iter().any(shows_need)
