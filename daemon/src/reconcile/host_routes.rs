@@ -5,7 +5,7 @@
 
 use api::RepairKind;
 use ipnetwork::IpNetwork;
-use link::{LinkEvent, Links, NetlinkError, Route};
+use link::{LinkEvent, Links, NetlinkError, Route, RouteState};
 use service::repairs::Repairs;
 
 /// The routes to keep
@@ -14,6 +14,10 @@ pub(crate) struct HostRoutes {
     /// Index of the device; none before the first check
     device: Option<u32>,
     wanted: Vec<Route>,
+    /// Restored routes whose events are still to come
+    restored: Vec<Route>,
+    /// Routes that were restored only because the event of their deletion had not been read yet
+    restored_wrongly: Vec<Route>,
     /// Addresses that the host had at the last check
     exposed: Vec<IpNetwork>,
     has_news: bool,
@@ -23,17 +27,21 @@ impl HostRoutes {
     /// Takes note of an event; returns true if it calls for a check
     pub(crate) fn observe(&mut self, event: &LinkEvent) -> bool {
         let is_news = match event {
-            LinkEvent::Route(route) => self.device.is_some_and(|device| route.devices == [device]),
+            LinkEvent::Route(route) => {
+                self.restored.retain(|kept| !is_same(kept, route));
+                self.device.is_some_and(|device| route.devices == [device])
+            }
             LinkEvent::RouteRemoved(route) => {
-                let is_same =
-                    |kept: &Route| (kept.destination, kept.metric) == (route.destination, route.metric);
-                self.wanted.retain(|kept| !is_same(kept));
-                false
+                self.wanted.retain(|kept| !is_same(kept, route));
+                let overtaken = self.restored.extract_if(.., |kept| is_same(kept, route));
+                self.restored_wrongly.extend(overtaken);
+                !self.restored_wrongly.is_empty()
             }
             // A route needs the address by which its gateway is reached.
             LinkEvent::Address { index, .. } => self.device == Some(*index) && !self.wanted.is_empty(),
             LinkEvent::Overrun => {
                 self.wanted.clear();
+                self.restored.clear();
                 true
             }
             LinkEvent::AddressRemoved { .. }
@@ -62,6 +70,9 @@ impl HostRoutes {
         if !self.has_news && self.wanted.is_empty() {
             return Ok(());
         }
+        for route in std::mem::take(&mut self.restored_wrongly) {
+            links.remove_route(device, route).await?;
+        }
         let mut present = links.static_routes(device).await?;
         self.has_news = false;
         let mut missing = std::mem::take(&mut self.wanted);
@@ -70,7 +81,10 @@ impl HostRoutes {
         missing.sort_by_key(|route| route.gateway.is_some());
         for route in missing {
             match links.add_route(device, route).await {
-                Ok(true) => repairs.done(RepairKind::HostAddress, format_args!("route {route}"), "was lost"),
+                Ok(true) => {
+                    self.restored.push(route);
+                    repairs.done(RepairKind::HostAddress, format_args!("route {route}"), "was lost");
+                }
                 // Another route has replaced it.
                 Ok(false) => continue,
                 Err(error) => log::debug!("the route {route} is not back yet: {error}"),
@@ -80,4 +94,8 @@ impl HostRoutes {
         self.wanted = present;
         Ok(())
     }
+}
+
+fn is_same(kept: &Route, reported: &RouteState) -> bool {
+    (kept.destination, kept.metric) == (reported.destination, reported.metric)
 }
