@@ -210,7 +210,7 @@ impl ControlPlane {
             topology: Arc::clone(mesh.topology()),
             ipam: ipam.map(|ipam| Replicated::new(ipam, config.name, ADDRESSES)),
             names: Replicated::new(names, config.name, NAMES),
-            floating: FloatingState::new(&config, &auxiliary.table.state, now),
+            floating: FloatingState::new(&config, &auxiliary.table.state, &neighbors, now),
             auxiliary,
             labels: crate::labels::Labels::default(),
             nicknames: Arc::new(persisted.nicknames.into_iter().collect()),

@@ -20,6 +20,7 @@ use std::time::{Duration, Instant};
 
 use endpoints::floating::{Floating, Reserved};
 use ipnetwork::{IpNetwork, Ipv4Network};
+use model::PeerName;
 use replica::table::Table;
 
 use self::ledger::Ledger;
@@ -55,11 +56,11 @@ pub(crate) struct FloatingState {
 }
 
 impl FloatingState {
-    pub(crate) fn new(config: &ControlConfig, table: &Table, now: Instant) -> Self {
+    pub(crate) fn new(config: &ControlConfig, table: &Table, neighbors: &[PeerName], now: Instant) -> Self {
         Self {
             ledger: Ledger::new(config.name, table),
             offers: Offers::default(),
-            presence: Presence::new(config.restart_grace, now),
+            presence: Presence::new(neighbors.iter().copied().collect(), config.restart_grace, now),
             accepted: Vec::new(),
             handed_over: BTreeSet::new(),
             planned_announcements: BTreeSet::new(),
@@ -81,7 +82,7 @@ impl FloatingState {
     }
 
     /// Returns the active routers that have a standby
-    pub(crate) fn replaceable_routers(&self) -> BTreeSet<model::PeerName> {
+    pub(crate) fn replaceable_routers(&self) -> BTreeSet<PeerName> {
         let shared = self.snapshot.routes.iter().filter(|route| {
             route
                 .listed
@@ -132,6 +133,10 @@ impl ControlPlane {
         if !(std::mem::take(&mut state.is_outdated) || has_ledger_changed || have_offers_changed || is_due) {
             return false;
         }
+        state
+            .presence
+            .unheard
+            .retain(|host| self.neighbors.path(*host).is_none());
         if state.presence.follow(&self.topology, now) {
             // Not at once: the news of this host may be that the holder here is the stale one.
             for address in Vec::from_iter(state.ledger.held()) {

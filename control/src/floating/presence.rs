@@ -13,7 +13,11 @@ const CATCH_UP: Duration = Duration::from_secs(1);
 pub(super) struct Presence {
     /// The other hosts that frames reach
     routed: BTreeSet<PeerName>,
-    /// The same at any time before `complete_at`
+    /// The neighbors of the previous run that have had no path since; they have routes at first, though they may be dead
+    pub(super) unheard: BTreeSet<PeerName>,
+    /// One of the routed hosts has given a sign of life
+    has_contact: bool,
+    /// The hosts with which there was contact at any time before `complete_at`
     met: BTreeSet<PeerName>,
     /// End of the wait for news after a start, or after a time without any other host
     informed_at: Instant,
@@ -26,9 +30,11 @@ pub(super) struct Presence {
 }
 
 impl Presence {
-    pub(super) fn new(grace: Duration, now: Instant) -> Self {
+    pub(super) fn new(unheard: BTreeSet<PeerName>, grace: Duration, now: Instant) -> Self {
         Self {
             routed: BTreeSet::new(),
+            unheard,
+            has_contact: false,
             met: BTreeSet::new(),
             informed_at: now + grace,
             complete_at: now + api::RECONNECT_TIME,
@@ -43,13 +49,15 @@ impl Presence {
         let is_routed = |host: &PeerName| *host != topology.name() && topology.unicast(*host).is_some();
         let routed = BTreeSet::from_iter(topology.peers.keys().copied().filter(is_routed));
         let has_grown = !routed.is_subset(&self.routed);
-        if has_grown && self.routed.is_empty() {
+        let has_contact = !routed.is_subset(&self.unheard);
+        if has_contact && !self.has_contact {
             self.informed_at = now + CATCH_UP;
             self.complete_at = self.complete_at.min(now + self.grace);
         }
         if now < self.complete_at {
-            self.met.extend(&routed);
+            self.met.extend(routed.difference(&self.unheard));
         }
+        self.has_contact = has_contact;
         self.routed = routed;
         self.followed_at = now;
         has_grown

@@ -112,6 +112,7 @@ impl ControlPlane {
                 ipam.range
             )));
         }
+        self.check_outside_routes(address)?;
         // Without a length of its own, it follows a widened subnet, or a network that is created later.
         let bare = address.ip().into();
         let stored = if self.with_usual_prefix(bare) == Some(address) {
@@ -168,8 +169,12 @@ impl ControlPlane {
 
     fn check_vacancy(&self, name: &str, entry: &Entry, now: Instant) -> Result<(), ApiError> {
         let host = self.directory().peer(entry.host).nickname;
+        // A neighbor of the previous run counts as present during its grace, though it may be long dead.
+        let is_presumed =
+            self.floating.presence.unheard.contains(&entry.host) && self.mesh.held().contains(&entry.host);
         if let Some((holder, address)) = self.holder_title(entry).zip(entry.ip())
             && self.is_present(entry.host)
+            && !is_presumed
         {
             let cure = match self.is_running(entry.host) {
                 true => "stop that container first",
@@ -179,7 +184,7 @@ impl ControlPlane {
                 "{address} is reserved as {name}, and {holder} on {host} has it: {cure}"
             )));
         }
-        if self.lacks_news_about(entry, now) {
+        if is_presumed || self.lacks_news_about(entry, now) {
             let text = format!(
                 "weaved has just started or reconnected, and does not know yet who has the reservation {name}; try \
                  again within a minute"

@@ -95,6 +95,29 @@ impl ControlPlane {
         Ok(())
     }
 
+    /// Checks that the subnet of a new reservation would not take packets away from a route
+    pub(super) fn check_outside_routes(&self, address: Ipv4Network) -> Result<(), ApiError> {
+        let subnets = self.container_subnets();
+        if subnets.iter().any(|subnet| address.is_subnet_of(*subnet)) {
+            return Ok(());
+        }
+        let offers = self.floating.offers.routes.values().flat_map(BTreeMap::values);
+        let is_taken = |spec: &&RouteSpec| {
+            let takes_source = spec
+                .source
+                .is_some_and(|source| IpNetwork::from(address).contains(source));
+            takes_source || covers(address.into(), spec.prefix)
+        };
+        match offers.map(|offer| &offer.spec).find(is_taken) {
+            Some(spec) => Err(conflict(format!(
+                "{address} lies in the route to {}, which containers would no longer use; choose an address \
+                 outside of it",
+                spec.prefix
+            ))),
+            None => Ok(()),
+        }
+    }
+
     /// Advertises a checked route
     pub fn advertise(&mut self, request: AdvertiseRequest, uplink: Uplink) -> Result<(), ApiError> {
         let mut offer = Offer {

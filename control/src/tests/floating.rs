@@ -81,12 +81,37 @@ fn a_host_that_has_just_started_takes_nothing_from_one_that_it_has_not_met() {
     world.run(ms(100));
     world.unplug(1);
     isolate(&mut world, 1);
+    world.hosts[1].keeps_allocation = true;
     world.boot(1);
     world.run(MINUTE / 2);
 
     claim(&mut world, 1);
 
     assert_eq!(holders(&mut world), [0]);
+}
+
+#[test]
+fn a_restarted_host_delays_a_claim_while_the_holder_may_be_dead() {
+    let mut world = with_reservation();
+    claim(&mut world, 0);
+    world.run(ms(100));
+    world.stop(1, Departure::Restart);
+    world.unplug(0);
+    world.run(MINUTE);
+    world.boot(1);
+    world.run(ms(1500));
+    let check = |world: &World| {
+        world.hosts[1]
+            .plane()
+            .check_claim(ADDRESS, &container(), world.now())
+    };
+
+    assert_eq!(
+        check(&world).map_err(|error| error.kind),
+        Err(ErrorKind::NotReady)
+    );
+    world.run(ms(5000));
+    assert_eq!(check(&world), Ok(()));
 }
 
 #[test]
@@ -104,6 +129,10 @@ fn a_second_creation_of_a_name_does_not_displace_the_first_one() {
             });
         }
         world.run(MINUTE);
+        // The simulated clocks stand still.
+        act(&mut world, 3, |plane, now| {
+            plane.set_time_of_day(plane.unix_ms + 60_000, now)
+        });
         reserve(&mut world, 3, "web", second).unwrap();
 
         world.heal();

@@ -419,7 +419,8 @@ fn reads_frames_when_all_neighbors_have_paths_or_after_their_grace() {
     assert!((ms(1)..ms(100)).contains(&(at - booted)), "{:?}", at - booted);
 
     world.stop(0, Departure::Restart);
-    world.kill(1);
+    // The kernel of a killed neighbor would still return the echoes, and so give it a path.
+    world.unplug(1);
     world.boot(0);
     let booted = world.elapsed();
     world.run(ms(5000));
