@@ -5,6 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use api::{PolicyMode, PortProtocol};
 use endpoints::Record;
+use endpoints::floating::RouteUse;
 use ipnetwork::IpNetwork;
 use netlink::TcpSocket;
 use netlink::netfilter::OldConnections;
@@ -53,6 +54,12 @@ impl Policies {
         {
             self.orient(in_force, record, None).await;
         }
+    }
+
+    /// Does the same for all isolated containers, after entries have been removed
+    pub(crate) async fn orient_isolated(&self) {
+        let in_force = self.in_force();
+        self.orient_all(&in_force, &in_force.isolated()).await;
     }
 
     /// Does the same for the connections of some segments
@@ -118,6 +125,16 @@ impl Policies {
             .filter(|address| address.is_ipv4() || record.is_derived(address));
         let own = Vec::from_iter(judged.map(IpNetwork::ip));
         let is_on_link = |address: IpAddr| record.addresses.iter().any(|it| it.contains(address));
+        let view = self.0.parts.namespaces.view();
+        // Another host translates these connections, so their entries here need no NAT.
+        let is_behind_router = |peer: IpAddr| {
+            let mut routes = view.floating.routes.iter();
+            let route = routes.find(|route| {
+                route.listed.prefix.contains(peer)
+                    && matches!(view.floating.use_of(route, record), RouteUse::Routed(_))
+            });
+            route.is_some_and(|route| !route.is_held)
+        };
         let has_datapath = !self.0.parts.datapath.capabilities().passes_netfilter;
         let exposed = in_force
             .details_of(self.0.parts.name)
@@ -130,11 +147,15 @@ impl Policies {
             Opening::new(client.ip(), server, PortProtocol::Tcp as u8)
                 .filter(|opening| !in_force.judge(*opening).allowed)
         };
+        let bypasses_host = |peer: IpAddr| match is_on_link(peer) {
+            true => !is_host(peer),
+            false => is_behind_router(peer) && !view.is_routed_by_host(record),
+        };
         let entry = |(client, server), peer: IpAddr| Entry {
             client,
             server,
             is_added: true,
-            mark: match has_datapath && is_on_link(peer) && !is_host(peer) {
+            mark: match has_datapath && bypasses_host(peer) {
                 true => dataplane::DIRECT_MARK,
                 false => 0,
             },
@@ -155,9 +176,10 @@ impl Policies {
             {
                 self.record_denial_in(opening, in_force);
             }
+            let peer = socket.remote.ip();
             entries.push(Entry {
-                is_added: has_arrived || socket.is_server || is_on_link(socket.remote.ip()),
-                ..entry((client, server), socket.remote.ip())
+                is_added: has_arrived || socket.is_server || is_on_link(peer) || is_behind_router(peer),
+                ..entry((client, server), peer)
             });
         }
         for (segment @ (from, to), possible) in of_guests {

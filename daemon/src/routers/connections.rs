@@ -32,14 +32,16 @@ struct Connection {
 }
 
 impl Translations {
-    /// Removes the entries of conntrack that a change of the routes has made wrong
-    pub(super) async fn follow(&mut self, view: &View) {
+    /// Removes the entries of conntrack that a change of the routes has made wrong; returns true if one has left
+    pub(super) async fn follow(&mut self, view: &View) -> bool {
         let held = view.floating.routes.iter().filter(|route| route.is_held);
         let present = Self(held.filter_map(|route| super::served(route, view)).collect());
         if present == *self {
-            return;
+            return false;
         }
         let earlier = std::mem::replace(self, present.clone());
+        let is_kept = |route: &ServedRoute| present.0.iter().any(|kept| kept.spec == route.spec);
+        let has_lost_route = !earlier.0.iter().all(is_kept);
         let mut routes = earlier.0.iter().chain(&*present.0);
         let has_ipv6 = routes.any(|route| route.spec.prefix.is_ipv6());
         let inside = view.with_derived(&view.floating.subnets);
@@ -56,6 +58,7 @@ impl Translations {
             }
         };
         let _stopping = tokio::task::spawn_blocking(forget).await;
+        has_lost_route
     }
 
     /// Returns true if the change from earlier routes leaves a connection with a wrong source

@@ -27,6 +27,7 @@ use self::connections::Translations;
 use self::role::Role;
 use crate::driver::control_client::ControlClient;
 use crate::namespaces::{Depth, Namespaces};
+use crate::policies::Policies;
 
 /// Interval of the renewal of leases, and of the checks for changes that no event reports
 const CHECK_INTERVAL: Duration = Duration::from_millis(1500);
@@ -43,6 +44,7 @@ pub(crate) struct Routers {
     tables: Tables,
     control: ControlClient,
     namespaces: Namespaces,
+    policies: Policies,
     repairs: Repairs,
     applied: Arc<Mutex<Applied>>,
 }
@@ -86,6 +88,7 @@ impl Routers {
         tables: Tables,
         control: ControlClient,
         namespaces: Namespaces,
+        policies: Policies,
         repairs: Repairs,
     ) -> Self {
         Self {
@@ -93,6 +96,7 @@ impl Routers {
             tables,
             control,
             namespaces,
+            policies,
             repairs,
             applied: Arc::default(),
         }
@@ -185,10 +189,14 @@ impl Routers {
                 if is_check { Depth::Verify } else { Depth::Changes },
             )
             .await;
-        let (role, ()) = tokio::join!(
+        let (role, has_lost_route) = tokio::join!(
             applied.role.serve(self, view, &uplinks, is_check),
             applied.translations.follow(view)
         );
+        if has_lost_route {
+            // Policies drop a local container's segments that have no entry, and weaved may be about to stop.
+            self.policies.orient_isolated().await;
+        }
         report.obstacles.clone_from(&applied.role.obstacles);
         self.control
             .change(|plane, _now| plane.report_router(report))

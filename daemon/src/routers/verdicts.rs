@@ -136,8 +136,17 @@ fn no_router(route: &ListedRoute) -> String {
         .routers
         .iter()
         .map(|router| format!("{}: {}", router.host.nickname, router.state.id()));
+    let has_standby = route
+        .routers
+        .iter()
+        .any(|router| router.state == api::RouterState::Standby);
+    // Routes with one egress address move together, so a standby waits while another router has it.
+    let cure = match route.source.filter(|_source| has_standby) {
+        Some(source) => format!("advertise it also on the router that has {source} for another route"),
+        None => "start or repair one".to_owned(),
+    };
     format!(
-        "no router is active ({}), so its packets are lost; start or repair one, and see weavectl route ls",
+        "no router is active ({}), so its packets are lost; {cure}, and see weavectl route ls",
         Vec::from_iter(states).join(", ")
     )
 }

@@ -297,6 +297,7 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
             containers.tables.clone(),
             client.clone(),
             containers.namespaces.clone(),
+            reporter.policies.clone(),
             containers.repairs.clone(),
         ),
         control: client,

@@ -60,6 +60,9 @@ pub(super) async fn adopt_exposures(
     }
     let present = resources.links.link(device).await?.map(|device| device.addresses);
     let mut present = present.unwrap_or_default();
+    // The next hops of routes belong to whichever router is active.
+    let floating = resources.links.floating_addresses().await?;
+    present.retain(|address| !floating.iter().any(|(_device, ip)| *ip == address.ip()));
     if options.ipv6_prefix != Ipv6Choice::Off {
         let own = api::ipv4_addresses(&present);
         let is_derived = |ipv6| own.iter().any(|ipv4| Ipv6Prefix::between(*ipv4, ipv6).is_some());

@@ -297,6 +297,7 @@ const DATAPATH: &[Scenario] = &[
     direct::ENCRYPTED,
     crate::moves::reservations::ENCRYPTED,
     crate::moves::routes::ENCRYPTED,
+    crate::moves::surroundings::SCENARIO,
     crate::datapath::many::SCENARIO,
     bridge::ONE_HOST,
 ];

@@ -60,6 +60,19 @@ pub enum RoutingTarget {
     },
 }
 
+/// The prefixes and ranks for which a container has rules
+///
+/// The kernel orders rules of one priority by their age, so only the first of the routes that share one may have any.
+#[derive(Debug, Default)]
+struct Places(BTreeSet<(IpNetwork, u32)>);
+
+impl Places {
+    /// Returns true if no earlier route has the same place
+    fn take(&mut self, route: &AdvertisedRoute) -> bool {
+        self.0.insert((route.listed.prefix, rank(route)))
+    }
+}
+
 impl View {
     /// Returns true if the host has the rules of an endpoint
     pub fn is_routed_by_host(&self, record: &Record) -> bool {
@@ -103,8 +116,11 @@ impl View {
     ) -> Option<Routing> {
         let mut routing = Routing::default();
         for record in records.filter(|record| self.is_routed_by_host(record)) {
+            let mut places = Places::default();
             for route in &self.floating.routes {
-                let Some((address, is_open)) = self.admission(route, record) else {
+                let Some((address, is_open)) =
+                    self.admission(route, record).filter(|_use| places.take(route))
+                else {
                     continue;
                 };
                 let Some((from, next_hop)) = ends(route, record, address) else {
@@ -158,10 +174,12 @@ impl View {
             return None;
         }
         let mut routing = Routing::default();
+        let mut places = Places::default();
         for route in &self.floating.routes {
             let mut own = interfaces.iter().filter(|record| record.handed_over.is_empty());
             if let Some((record, (address, is_open))) =
                 own.find_map(|record| Some((record, self.admission(route, record)?)))
+                && places.take(route)
             {
                 self.add_inside(
                     &mut routing,

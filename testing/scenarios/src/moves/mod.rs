@@ -4,6 +4,7 @@ pub(crate) mod nginx;
 pub(crate) mod redis;
 pub(crate) mod reservations;
 pub(crate) mod routes;
+pub(crate) mod surroundings;
 mod workloads;
 
 use std::io::{Read as _, Write as _};

@@ -125,7 +125,7 @@ impl Stage {
     }
 
     fn refuses_second_holder(&self) -> Result<()> {
-        let holder = "old.weave.local";
+        let holder = "old on author";
         wait_state(&self.heir, "held")?;
         for form in ["name:db", "10.32.0.200/12"] {
             refuses(&self.heir, &attach(&self.new, form), "on author")?;

@@ -17,6 +17,7 @@ use lab::requirement::Kernel;
 use lab::topology::{ETHERNET, Host, Lab};
 use lab::wait::PATIENCE;
 use lab::weave::Launch;
+use model::PathKind;
 use serde_json::Value;
 
 use super::workloads::{Workloads, describe_pods, only_open_port};
@@ -75,6 +76,7 @@ struct Site {
 
 struct Stage {
     launch: Launch,
+    path: PathKind,
     underlay: Switch,
     lan: Switch,
     server: Host,
@@ -95,6 +97,10 @@ fn act(lab: &mut Lab, wire: Wire) -> Result<()> {
     stage.fails_over().context("failover")?;
     stage.loses_packets().context("without a router")?;
     stage.leaves_nothing().context("the end of the routes")
+}
+
+fn exchange_all(connections: &[Connection]) -> Result<()> {
+    connections.iter().try_for_each(Connection::exchange)
 }
 
 impl Stage {
@@ -128,6 +134,7 @@ impl Stage {
         apply(&worker, &[policy("clients", only_open_port())])?;
         Ok(Self {
             launch,
+            path: wire.path(),
             underlay,
             lan: Switch::last(lab)?,
             server,
@@ -185,15 +192,23 @@ impl Stage {
 
     fn fails_over(&self) -> Result<()> {
         let connections = self.connect(&self.worker.billing.both(), EGRESS)?;
-        let survive = || connections.iter().try_for_each(Connection::exchange);
+        let survive = || exchange_all(&connections);
+        let of_first = self.connect(&self.router1.billing.both(), EGRESS)?;
+        let of_second = self.connect(&self.router2.billing.both(), EGRESS)?;
         self.router1.host.stop()?;
         survive().context("after a stop")?;
+        exchange_all(&of_second).context("on the new router")?;
+        // Only the kernel's path works without weaved.
+        if self.path == PathKind::Fastdp {
+            exchange_all(&of_first).context("on the stopped router")?;
+        }
         self.router1.host.launch(&self.launch)?;
         self.worker.wait_routers(&self.router2, 1)?;
         for router in [&self.router1, &self.router2] {
             self.connect(&router.billing.both(), EGRESS)?;
         }
         survive().context("after the return")?;
+        exchange_all(&of_first).context("on the former router")?;
         let addresses = self.router1.host.sh("ip -brief address")?;
         ensure!(
             !addresses.contains(&EGRESS.to_string()),
