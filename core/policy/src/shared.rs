@@ -26,7 +26,7 @@ const RECORD_BYTES: usize = 512 << 10;
 /// Maximum bytes of all reports
 const REPORT_BYTES: usize = 32 << 20;
 /// Time for which the report of an unreachable host counts: its kernel may still forward
-pub(crate) const KEPT: Duration = Duration::from_secs(600);
+pub const KEPT: Duration = Duration::from_secs(600);
 /// Number of reports of earlier runs that one run outbids: a copy of this host would do the same forever
 const MAX_OUTBIDS: u8 = 8;
 

@@ -40,12 +40,11 @@ impl Policies {
         hosts.remove(&self.0.parts.name);
         let mut awaited = Vec::from_iter(hosts.keys().copied());
         let mut limit = PEERS_TIMEOUT;
-        let knows_predecessors = self
-            .0
-            .restarted_at
-            .is_none_or(|time| time.elapsed() > SHORT_MEMORY);
         // Hosts of earlier releases do not tell which of their neighbors are silent.
-        if hosts.len() > AWAITED_HOSTS && knows_predecessors && matches!(query, Call::AwaitLabels { .. }) {
+        if hosts.len() > AWAITED_HOSTS
+            && matches!(query, Call::AwaitLabels { .. })
+            && self.knows_predecessors(addresses).await
+        {
             hosts = in_force.endangered_hosts(&awaited, addresses);
             awaited.retain(|host| matches!(hosts.get(host), Some(Endangered::Only(_))));
             if in_force.exceeds_stand_ins(&hosts) {
@@ -63,6 +62,23 @@ impl Policies {
             Some(written) => tokio::join!(self.round(), durable(written)).1,
             None => Ok(()),
         }
+    }
+
+    /// Returns false if other hosts may remember earlier holders of the addresses that this one has not heard of
+    async fn knows_predecessors(&self, addresses: &[Ipv4Addr]) -> bool {
+        let age = self.0.started_at.elapsed();
+        if self.0.had_policies {
+            return age > SHORT_MEMORY;
+        }
+        if age > policy::ABSENT_REPORTS_KEPT {
+            return true;
+        }
+        // A new host gets no labels of a dead one, whose reserved addresses it can take.
+        let addresses = addresses.to_vec();
+        let control = &self.0.parts.control;
+        let has_reserved =
+            control.read(move |plane, _now| addresses.iter().any(|address| plane.is_reserved(*address)));
+        has_reserved.await == Ok(false)
     }
 
     /// Stands in for hosts that have just turned silent, and so may have missed the last changes of holders

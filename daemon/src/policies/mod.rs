@@ -74,8 +74,9 @@ struct Inner {
     unconfirmed: watch::Sender<Unconfirmed>,
     /// The rules in the kernel are those of policies that were lost with the state
     starts_lost: bool,
-    /// The start of this run, if an earlier one may have known holders of addresses that this one does not
-    restarted_at: Option<Instant>,
+    started_at: Instant,
+    /// An earlier run may have known holders of addresses that this one does not
+    had_policies: bool,
     /// Number of the latest request for a round of the enforcer
     wanted: watch::Sender<u64>,
     /// Another host waits until its labels are in force
@@ -217,7 +218,8 @@ impl Policies {
             events: Mutex::default(),
             unconfirmed: watch::Sender::new(stored.unconfirmed),
             starts_lost: stored.is_lost,
-            restarted_at: had_policies.then(Instant::now),
+            started_at: Instant::now(),
+            had_policies,
             wanted: watch::Sender::new(1),
             is_awaited: Notify::new(),
             in_force: watch::Sender::default(),
