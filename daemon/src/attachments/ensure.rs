@@ -101,7 +101,21 @@ impl Attachments {
         if !matches!(change, Change::None) || record.workload_mac() != station {
             set_endpoint(&self.0.datapath, record).await;
         }
+        if record.workload_mac() != station && station != Mac::ZERO {
+            self.forget_former_station(record, station).await;
+        }
         Ok(change)
+    }
+
+    /// Removes the entry that a bridge has for an interface's former MAC address, which would never age
+    async fn forget_former_station(&self, record: &Record, station: Mac) {
+        let links = &self.0.links;
+        if self.0.datapath.master().is_some()
+            && let Ok(Some(port)) = links.index(&record.host_if).await
+            && let Err(error) = links.forget_station(station, port).await
+        {
+            log::debug!("the bridge keeps {station} of container {}: {error}", record.id);
+        }
     }
 
     async fn ensure_devices(
