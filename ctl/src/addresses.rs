@@ -62,7 +62,7 @@ pub(crate) fn resolve_leading(words: &mut [String], socket: &Path) -> Result<()>
         .filter(|word| word.parse::<AddressSpec>().is_err())
     {
         if api::named_reservation(word)
-            .or(api::named_network(word))
+            .or_else(|| api::named_network(word))
             .is_none()
         {
             break;

@@ -235,7 +235,7 @@ pub(crate) const IPAM: &str = "\
 EXAMPLES:
   weavectl ipam prime                  before the first container, if hosts start one after the other
   weavectl ipam reserve db             then, on any host: weavectl attach name:db c1
-  weavectl ipam reserve db 10.32.0.200
+  weavectl ipam reserve cache 10.32.0.200
   weavectl ipam reservations
   weavectl ipam release db
   weavectl status ipam";

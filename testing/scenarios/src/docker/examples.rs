@@ -36,6 +36,11 @@ const REMOVE: &str = "docker ps -a --format '{{.Names}}' | grep -v '^c[123]$' | 
 const REMOVED_NETWORK: &str =
     "docker $(weavectl config) network create -d weave shop_default; docker network rm shop_default
     for _ in $(seq 100); do weavectl network ls | grep -q removed && break; sleep 0.2; done";
+/// Connects the host to the LAN of the examples, and disconnects it
+const WITH_LAN: &str = "ip link add lan up type veth peer name lan-switch; ip link set lan-switch up
+    ip address add 192.168.50.1/24 dev lan; ip route add default via 192.168.50.254; sysctl -w net.ipv4.ip_forward=1";
+const WITHOUT_LAN: &str =
+    "weavectl route withdraw 0.0.0.0/0 --selector app=billing; ip link del lan; weavectl hide";
 const DETACH: &str = "weavectl detach c1; weavectl detach PID; weavectl detach OTHER";
 
 /// The commands, in the order in which their examples run
@@ -55,6 +60,7 @@ const SETTINGS: &[Setting] = &[
     setting("expose", "", "weavectl hide"),
     setting("hide", "weavectl expose net:10.32.5.0/24", "weavectl hide"),
     setting("ipam", "", ""),
+    setting("route", WITH_LAN, WITHOUT_LAN),
     setting("dns-add", "weavectl attach 10.32.1.1/24 c1", DETACH),
     setting(
         "dns-remove",
@@ -87,7 +93,7 @@ const SETTINGS: &[Setting] = &[
 ];
 
 /// Commands whose examples are steps, one after the other
-const STEPS: &[&str] = &["password", "policy"];
+const STEPS: &[&str] = &["password", "policy", "route"];
 
 /// Parts of examples that run until somebody ends them
 const ENDLESS: &[&str] = &["weavectl events", "weavectl logs -f", "--watch"];

@@ -105,7 +105,9 @@ fn options_hold(docker1: &Docker, docker2: &mut Docker) -> Result<()> {
         .direct()
         .exec("small", &["ping", "-c1", "-W30", "-s3000", "far"])?;
     let exposed = docker1.host().ctl(&["expose", "net:narrow"])?;
-    docker1.sh("weavectl run net:narrow --rm busybox ping -c1 -W30 small")?;
+    docker1
+        .host()
+        .ctl(&["run", "net:narrow", "--rm", IMAGE, "ping", "-c1", "-W30", "small"])?;
     docker2.direct().ping("small", exposed.trim())
 }
 
