@@ -50,6 +50,12 @@ fn act(lab: &mut Lab) -> Result<()> {
     docker1.proxied().sleeper("cache", &[])?;
     up(&docker2, "web job cache own")?;
     let database = address_on(&docker1, "shop-db-1", "shop_back")?;
+    let inner = if forwards_from_internal_networks(&docker2)? {
+        "shop-job-1"
+    } else {
+        println!("this Docker asks no name server for a container that has only internal networks");
+        "shop-web-1"
+    };
     for name in [
         "db",
         "sql",
@@ -58,7 +64,7 @@ fn act(lab: &mut Lab) -> Result<()> {
         "api.example.com",
     ] {
         reaches(&docker2, "shop-web-1", name, database)?;
-        reaches(&docker2, "shop-job-1", name, database)?;
+        reaches(&docker2, inner, name, database)?;
     }
     reaches(&docker2, "shop-web-1", "store", database)?;
     reaches(
@@ -80,8 +86,22 @@ fn act(lab: &mut Lab) -> Result<()> {
     );
 
     up(&docker1, "--scale db=2 db")?;
-    names_follow_health(&docker1, &docker2)?;
+    names_follow_health(&docker1, &docker2, inner)?;
     multicast_keeps_its_network(&docker2)
+}
+
+/// Returns true if Docker passes queries on from an internal network of its own driver
+///
+/// The container's name server is a closed port, so its kernel counts each query that Docker sends there.
+fn forwards_from_internal_networks(docker: &Docker) -> Result<bool> {
+    let client = docker.direct();
+    client.output(&["network", "create", "--internal", "probe"])?;
+    client.sleeper("probe", &["--net=probe", "--dns=127.0.0.1"])?;
+    let _unanswered = client.run(&["exec", "probe", "nslookup", "-type=a", "www.example.test."])?;
+    let counters = client.exec("probe", &["cat", "/proc/net/snmp"])?;
+    let mut rows = counters.lines().filter(|row| row.starts_with("Udp:"));
+    let to_closed_ports = rows.nth(1).and_then(|values| values.split_whitespace().nth(2));
+    Ok(to_closed_ports.context("the container counts no datagrams")? != "0")
 }
 
 /// Waits until a name leads to this address by the resolver of the C library
@@ -99,7 +119,7 @@ fn reaches(docker: &Docker, container: &str, name: &str, address: std::net::Ipv4
     .map(drop)
 }
 
-fn names_follow_health(docker1: &Docker, docker2: &Docker) -> Result<()> {
+fn names_follow_health(docker1: &Docker, docker2: &Docker, client: &str) -> Result<()> {
     let first = address_on(docker1, "shop-db-1", "shop_back")?;
     let second = address_on(docker1, "shop-db-2", "shop_back")?;
     for (step, expected) in [
@@ -109,8 +129,8 @@ fn names_follow_health(docker1: &Docker, docker2: &Docker) -> Result<()> {
         ("unpause shop-db-2", &[first, second]),
     ] {
         docker1.direct().script(&format!("$docker {step}"))?.ok()?;
-        resolves(docker2, "shop-job-1", "db", expected).context(step)?;
-        resolves(docker2, "shop-job-1", "shop-db-1", &[first])?;
+        resolves(docker2, client, "db", expected).context(step)?;
+        resolves(docker2, client, "shop-db-1", &[first])?;
     }
     Ok(())
 }
