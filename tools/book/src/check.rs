@@ -26,6 +26,12 @@ pub(crate) fn check(root: &Path, pages: &[Page], summary: &Summary) -> Result<()
                     block.line
                 ));
             }
+            if let Some(command) = block.untested_prompt() {
+                errors.push(format!(
+                    "{path}:{}: no test runs `{command}`; use a block `console`, and host1 or host2",
+                    block.line
+                ));
+            }
             if let Err(error) = &block.execution {
                 errors.push(format!("{path}:{}: {error}", block.line));
             }

@@ -2,8 +2,13 @@
 
 use std::fmt;
 
+use crate::transcript::{self, Step};
+
 /// Language of commands that a reader types
 const SHELL: &str = "sh";
+
+/// Language of commands behind prompts, with their output
+pub(crate) const TRANSCRIPT: &str = "console";
 
 /// A code block
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -16,6 +21,8 @@ pub struct Block {
     pub execution: Result<Execution, InfoError>,
     /// Content
     pub text: String,
+    /// Expected exit status of the last command
+    status: i32,
 }
 
 /// Execution of a block
@@ -66,23 +73,64 @@ impl Block {
     pub(crate) fn new(line: usize, info: &str, text: String) -> Self {
         let mut words = info.split_whitespace();
         let language = words.next().unwrap_or_default().to_owned();
-        let mut execution = Ok(match language.as_str() {
-            SHELL => Execution::Run(Place::Host1),
-            _ => Execution::Text,
+        let has_commands = [SHELL, TRANSCRIPT].contains(&language.as_str());
+        let mut execution = Ok(if has_commands {
+            Execution::Run(Place::Host1)
+        } else {
+            Execution::Text
         });
+        let mut status = 0;
         for word in words {
-            execution = match attribute(word) {
-                Some(found) if language == SHELL => Ok(found),
-                Some(_) | None => Err(InfoError {
-                    word: word.to_owned(),
-                }),
-            };
+            let stated = word
+                .strip_prefix("status=")
+                .and_then(|number| number.parse().ok());
+            match (stated, attribute(word)) {
+                (Some(number), _) if has_commands => status = number,
+                (_, Some(found)) if has_commands => execution = Ok(found),
+                _ => {
+                    execution = Err(InfoError {
+                        word: word.to_owned(),
+                    })
+                }
+            }
         }
         Self {
             line,
             language,
             execution,
             text,
+            status,
+        }
+    }
+
+    /// Returns the scripts that the scenario `documentation` runs for this block
+    ///
+    /// # Errors
+    ///
+    /// If the info string is invalid.
+    pub fn steps(&self) -> Result<Vec<Step>, InfoError> {
+        let Execution::Run(place) = self.execution.clone()? else {
+            return Ok(Vec::new());
+        };
+        let mut steps = if self.language == TRANSCRIPT {
+            transcript::steps(self.line + 1, &self.text)
+        } else {
+            vec![Step::new(self.line, place, &self.text)]
+        };
+        if let Some(last) = steps.last_mut() {
+            last.status = self.status;
+        }
+        Ok(steps)
+    }
+
+    /// Returns a line with a prompt that no test runs, although the block gives no reason for that
+    pub fn untested_prompt(&self) -> Option<&str> {
+        let mut prompts = self.text.lines().filter(|line| transcript::has_prompt(line));
+        match self.execution {
+            Ok(Execution::Text) => prompts.next(),
+            // The lab has only two hosts, so the command of a third one would pass for output.
+            Ok(Execution::Run(_)) => prompts.find(|line| transcript::split_prompt(line).is_none()),
+            Ok(Execution::Scenario(_) | Execution::Skip(_)) | Err(_) => None,
         }
     }
 }
@@ -130,6 +178,28 @@ mod tests {
                 Ok(execution),
                 "{info}"
             );
+        }
+    }
+
+    #[test]
+    fn stated_status_belongs_to_the_last_command() {
+        let steps = Block::new(1, "console status=3", "$ a\n$ b\n".to_owned())
+            .steps()
+            .unwrap();
+        assert_eq!(steps.iter().map(|step| step.status).collect::<Vec<_>>(), [0, 3]);
+    }
+
+    #[test]
+    fn prompt_is_run_or_has_a_reason() {
+        for (info, text, is_untested) in [
+            ("text", "host1$ ls", true),
+            ("console", "host3$ ls", true),
+            ("console", "host2$ ls", false),
+            ("console not-run=cloud", "host3$ ls", false),
+            ("text", "it costs 5$ a day", false),
+        ] {
+            let block = Block::new(1, info, text.to_owned());
+            assert_eq!(block.untested_prompt().is_some(), is_untested, "{info}: {text}");
         }
     }
 

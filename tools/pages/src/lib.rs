@@ -9,12 +9,16 @@
 //! ```sh each-host         run on host1, then on host2
 //! ```sh scenario=NAME     another scenario runs the same commands
 //! ```sh not-run=cloud     not run, for one of the reasons in [`NotRun`]
+//! ```console              commands behind `host1$ ` or `host2$ `, each with its output
+//! ```console status=3     the last command has to exit with this status
 //! ````
-//! Markdown readers show only the first word, the language. Shell commands that a reader is supposed to type are `sh`.
+//! Markdown readers show only the first word, the language. Commands that only prepare an example stand behind prompts
+//! in a comment whose first line is `<!-- test`.
 #![forbid(unsafe_code)]
 
 mod block;
 mod markdown;
+mod transcript;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -23,6 +27,7 @@ use anyhow::{Context as _, Result};
 
 pub use self::block::{Block, Execution, InfoError, NotRun, Place};
 pub use self::markdown::Link;
+pub use self::transcript::Step;
 
 /// Pages outside of the directory `docs`
 const AT_THE_ROOT: [&str; 4] = ["README.md", "CONTRIBUTING.md", "CHANGELOG.md", "SECURITY.md"];

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use pulldown_cmark::{CodeBlockKind, Event, Options, Parser, Tag, TagEnd};
 
-use crate::block::Block;
+use crate::block::{Block, TRANSCRIPT};
 
 /// A link or an image
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -54,6 +54,7 @@ pub(crate) fn parse(text: &str) -> Content {
                     target: dest_url.into_string(),
                 });
             }
+            Event::Start(Tag::HtmlBlock) => content.blocks.extend(hidden_commands(line, &text[range])),
             Event::Text(part) | Event::Code(part) => match &mut open {
                 Some(Open::Heading(text) | Open::Code { text, .. }) => text.push_str(&part),
                 None => {}
@@ -77,6 +78,12 @@ pub(crate) fn parse(text: &str) -> Content {
         }
     }
     content
+}
+
+/// Returns the commands of a comment that prepares an example for the tests
+fn hidden_commands(line: usize, html: &str) -> Option<Block> {
+    let commands = html.trim().strip_prefix("<!-- test\n")?.strip_suffix("-->")?;
+    Some(Block::new(line, TRANSCRIPT, commands.to_owned()))
 }
 
 /// Returns the anchor of a heading: letters, digits, `-` and `_` in lower case, and `-` for each space
@@ -113,6 +120,15 @@ mod tests {
         let links = content.links.iter().map(|link| (link.line, link.target.as_str()));
         assert_eq!(links.collect::<Vec<_>>(), [(3, "y.md#z"), (3, "q.svg"), (8, "u")]);
         assert_eq!(content.blocks, [Block::new(12, "sh host2", "ls\n".to_owned())]);
+    }
+
+    #[test]
+    fn only_marked_comments_have_commands() {
+        let content = parse("<!-- a remark -->\n\n<!-- test\nhost2$ ls\n-->\n");
+        assert_eq!(
+            content.blocks,
+            [Block::new(3, "console", "host2$ ls\n".to_owned())]
+        );
     }
 
     #[test]

@@ -1,18 +1,18 @@
 //! Commands of the documentation, run as printed, on two hosts with systemd and Docker.
 //!
-//! The scenario runs every block `sh` of every page, unless its info string has a reason against it: see the crate
-//! `pages`. The blocks of a page share a shell on each host. A page that does not launch weaved starts with a running
-//! network.
+//! The scenario runs every block `sh` or `console` of every page, unless its info string has a reason against it: see
+//! the crate `pages`. The blocks of a page share a shell on each host. A page that does not launch weaved starts with a
+//! running network.
 
 use std::fs;
 use std::path::Path;
 use std::time::Instant;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use lab::topology::{Host, Lab};
 use lab::wait::wait_until;
 use lab::weave::MEETING;
-use pages::{Block, Execution, Page, Place};
+use pages::{Page, Place, Step};
 
 use super::units::{import_image, install_docker};
 use crate::scenario::Scenario;
@@ -23,6 +23,9 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
     "every command of the documentation works as printed",
     act,
 );
+
+/// Variable with the file names of the only pages to run, separated by commas; their output is then printed
+const SELECTED_PAGES: &str = "WEAVE_PAGES";
 
 /// Runs commands in the environment that the last ones of the page left
 const SHELL: &str =
@@ -36,12 +39,17 @@ fn act(lab: &mut Lab) -> Result<()> {
     let hosts = lab.hosts_on_segment(["host1", "host2"])?;
     let machines = boot(&hosts)?;
     let mut count = 0;
-    for page in &read_pages()? {
+    for page in read_pages()?.iter().filter(|page| is_selected(page)) {
         count += run_page(&machines, page).with_context(|| page.path.display().to_string())?;
     }
     ensure!(count > 0, "no page has commands");
-    println!("{count} blocks of commands");
+    println!("{count} steps");
     Ok(())
+}
+
+fn is_selected(page: &Page) -> bool {
+    let names = std::env::var(SELECTED_PAGES).ok();
+    names.is_none_or(|names| names.split(',').any(|name| page.path.ends_with(name)))
 }
 
 /// Returns all pages of the documentation
@@ -68,52 +76,48 @@ pub(super) fn boot(hosts: &[Host; 2]) -> Result<Vec<Machine>> {
     Ok(machines)
 }
 
-/// Returns the blocks of a page that run, with their hosts
-pub(super) fn blocks_of(page: &Page) -> Result<Vec<(&Block, Place)>> {
-    let mut blocks = Vec::new();
+/// Returns the commands of a page that run
+pub(super) fn steps_of(page: &Page) -> Result<Vec<Step>> {
+    let mut steps = Vec::new();
     for block in &page.blocks {
-        if let Execution::Run(place) = block.execution.clone()? {
-            blocks.push((block, place));
-        }
+        steps.extend(block.steps()?);
     }
-    Ok(blocks)
+    Ok(steps)
 }
 
-/// Runs the commands of a page, and returns the number of their blocks
+/// Runs the commands of a page, and returns the number of their steps
 fn run_page(machines: &[Machine], page: &Page) -> Result<usize> {
     let begun = Instant::now();
-    let blocks = blocks_of(page)?;
-    if blocks.is_empty() {
+    let steps = steps_of(page)?;
+    if steps.is_empty() {
         return Ok(0);
     }
-    if !blocks
-        .iter()
-        .any(|(block, _place)| block.text.contains("weavectl launch"))
-    {
+    if !steps.iter().any(|step| step.script.contains("weavectl launch")) {
         for (machine, launch) in machines.iter().zip(["weavectl launch", "weavectl launch host1"]) {
             machine.sh(launch)?;
         }
+        connected(machines)?;
     }
-    run_blocks(machines, &blocks)?;
+    run_steps(machines, &steps)?;
     connected(machines)?;
     for machine in machines {
         machine.sh(CLEAN)?;
     }
     println!("{}: {:.1?}", page.path.display(), begun.elapsed());
-    Ok(blocks.len())
+    Ok(steps.len())
 }
 
-/// Runs blocks of one page, each on its hosts
-pub(super) fn run_blocks(machines: &[Machine], blocks: &[(&Block, Place)]) -> Result<()> {
+/// Runs steps of one page, each on its hosts
+pub(super) fn run_steps(machines: &[Machine], steps: &[Step]) -> Result<()> {
     let (host1, host2) = machines.split_at(1);
-    for (block, place) in blocks {
-        let chosen = match place {
+    for step in steps {
+        let chosen = match step.place {
             Place::Host1 => host1,
             Place::Host2 => host2,
             Place::EachHost => machines,
         };
         for machine in chosen {
-            run_block(machine, block)?;
+            run_step(machine, step).with_context(|| format!("the commands in line {}", step.line))?;
         }
     }
     Ok(())
@@ -135,11 +139,26 @@ fn connected(machines: &[Machine]) -> Result<()> {
     Ok(())
 }
 
-fn run_block(machine: &Machine, block: &Block) -> Result<()> {
-    let script = SHELL.replace("$commands", &block.text);
+fn run_step(machine: &Machine, step: &Step) -> Result<()> {
+    let script = SHELL.replace("$commands", &step.script);
     let finished = machine.run(&["sh", "-c", &script])?;
-    finished
-        .ok()
-        .with_context(|| format!("the commands in line {}", block.line))
-        .map(drop)
+    let transcript = format!(
+        "$ {}\n{}{}",
+        step.script.trim_end(),
+        finished.stdout,
+        finished.stderr
+    );
+    if std::env::var_os(SELECTED_PAGES).is_some() {
+        println!("{}", transcript.trim_end());
+    }
+    ensure!(
+        finished.status.code() == Some(step.status),
+        "{} instead of {}:\n{transcript}",
+        finished.status,
+        step.status
+    );
+    if let Some(header) = step.missing_header(&finished.stdout) {
+        bail!("the output lacks the header `{header}`:\n{transcript}");
+    }
+    Ok(())
 }

@@ -5,7 +5,7 @@ use lab::judge::ovs::DATAPATH;
 use lab::requirement::Kernel;
 use lab::topology::{Container, Lab};
 
-use super::documentation::{blocks_of, boot, read_pages, run_blocks};
+use super::documentation::{boot, read_pages, run_steps, steps_of};
 use crate::main_job::{self, End};
 use crate::scenario::Scenario;
 
@@ -22,15 +22,13 @@ const JOIN: &str = "weavectl launch host1";
 fn act(lab: &mut Lab) -> Result<()> {
     let pages = read_pages()?;
     let page = pages.iter().find(|page| page.path.ends_with("quick-start.md"));
-    let blocks = blocks_of(page.context("there is no quick start")?)?;
-    let join = blocks
-        .iter()
-        .position(|(block, _place)| block.text.contains(JOIN));
-    let (until_joined, rest) = blocks.split_at(1 + join.context("no host of the page joins another")?);
+    let steps = steps_of(page.context("there is no quick start")?)?;
+    let join = steps.iter().position(|step| step.script.contains(JOIN));
+    let (until_joined, rest) = steps.split_at(1 + join.context("no host of the page joins another")?);
 
     let hosts = lab.hosts_on_segment(["host1", "host2"])?;
     let machines = boot(&hosts)?;
-    run_blocks(&machines, until_joined)?;
+    run_steps(&machines, until_joined)?;
 
     machines[1].sh("weavectl run --detach --name receiver busybox top")?;
     let namespace = |index: usize, name: &str| {
@@ -59,7 +57,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     )?;
     machines[1].sh("docker rm --force receiver")?;
 
-    run_blocks(&machines, rest)?;
+    run_steps(&machines, rest)?;
     for host in &hosts {
         let devices = host.namespace().devices()?;
         ensure!(
