@@ -80,7 +80,7 @@ pub fn measure(lab: &mut Lab, durations: &Durations) -> Result<Idle> {
         let ran = run_time(*pid)?.saturating_sub(before);
         idle.cpu_percent = 100.0 * ran.as_secs_f64() / begun.elapsed().as_secs_f64();
         idle.resident_mb[3] = resident_memory(*pid)?;
-        idle.anonymous_mb = memory(*pid, "RssAnon")?;
+        idle.anonymous_mb = anonymous_memory(*pid)?;
     }
     let [(_, plain), (_, encrypted)] = both;
     Ok(Idle {
@@ -155,6 +155,11 @@ impl Idle {
 /// Returns `VmRSS` of a process, in MB
 pub(crate) fn resident_memory(pid: i32) -> Result<f64> {
     memory(pid, "VmRSS")
+}
+
+/// Returns the part of the resident memory that the kernel cannot drop, in MB
+pub(crate) fn anonymous_memory(pid: i32) -> Result<f64> {
+    memory(pid, "RssAnon")
 }
 
 fn memory(pid: i32, name: &str) -> Result<f64> {

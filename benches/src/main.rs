@@ -77,6 +77,12 @@ enum Command {
         #[arg(long, value_name = "COUNT,...", value_delimiter = ',', default_values_t = [3, 40], value_parser = clap::value_parser!(u8).range(3..=250))]
         hosts: Vec<u8>,
     },
+    /// Measure the memory of three hosts while a container is replaced each second
+    Churn {
+        /// Duration
+        #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u32).range(1..=10_080))]
+        minutes: u32,
+    },
     /// Measure one weaved with 110 containers among simulated peers with as many each
     Simulated {
         /// Numbers of peers, 9 to 1000 each
@@ -160,6 +166,7 @@ fn run(args: &Args) -> Result<()> {
             scale(hosts, &setup, *with_previous, json.as_deref(), svg.as_deref())
         }
         Some(Command::FullHosts { hosts }) => print_table(|log| scale::full_hosts::measure(hosts, log)),
+        Some(Command::Churn { minutes }) => print_table(|log| scale::churn::measure(*minutes, log)),
         Some(Command::Simulated { peers }) => print_table(|log| scale::simulated::measure(peers, log)),
         Some(Command::Traffic { shape, rounds, json }) => measure_traffic(shape, *rounds, json.as_deref()),
         Some(Command::Report { runs, json, svg }) => show(&read(runs)?, json.as_deref(), svg.as_deref()),

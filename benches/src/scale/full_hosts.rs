@@ -9,7 +9,7 @@ use lab::namespace::enter;
 use lab::topology::{Host, Lab};
 
 use super::network::{Setup, create, for_all, start_all};
-use super::workload::{CONTAINERS, Costs, PERIOD, Running, Workload, apply_policies, wait_names};
+use super::workload::{CONTAINERS, Costs, PERIOD, Running, UDP_PORT, Workload, apply_policies, wait_names};
 use crate::idle::resident_memory;
 use crate::series::Series;
 use crate::table::{Figures, Table};
@@ -21,7 +21,6 @@ const STARTS: u32 = 26;
 const FRAMES: usize = 20;
 
 const GROUP: Ipv4Addr = Ipv4Addr::new(239, 1, 1, 1);
-const PORT: u16 = 5000;
 
 /// Time for the delayed effects of a change
 const SETTLE: Duration = Duration::from_secs(12);
@@ -119,13 +118,16 @@ fn lower_priority(host: &Host) -> Result<()> {
 fn count_bystanders(containers: &[Running]) -> Result<Figures> {
     let (client, others) = containers.split_first().context("no container")?;
     let (bystanders, servers) = others.split_at(others.len() - FRAMES);
-    let sender = socket_in(client)?;
-    let sockets = servers.iter().map(socket_in).collect::<Result<Vec<_>>>()?;
+    let sender = client.socket(SETTLE)?;
+    let sockets = servers
+        .iter()
+        .map(|server| server.socket(SETTLE))
+        .collect::<Result<Vec<_>>>()?;
     let member = &sockets[0];
     member.join_multicast_v4(&GROUP, &servers[0].address)?;
     sleep(SETTLE);
     let deliver = |address: Ipv4Addr, receiver: &UdpSocket| -> Result<()> {
-        sender.send_to(b"x", (address, PORT))?;
+        sender.send_to(b"x", (address, UDP_PORT))?;
         receiver
             .recv(&mut [0])
             .map(drop)
@@ -150,14 +152,6 @@ fn count_bystanders(containers: &[Running]) -> Result<Figures> {
             (after_multicast - after_arp) / FRAMES as f64,
         ),
     ])
-}
-
-fn socket_in(container: &Running) -> Result<UdpSocket> {
-    let socket = enter(&container.path, || {
-        Ok(UdpSocket::bind((Ipv4Addr::UNSPECIFIED, PORT))?)
-    })?;
-    socket.set_read_timeout(Some(SETTLE))?;
-    Ok(socket)
 }
 
 /// Returns the frames of any kind that these containers have received, including those on their way

@@ -1,5 +1,6 @@
 //! Networks of many hosts on this machine: how soon they agree, and the cost of each.
 
+pub mod churn;
 mod direct;
 pub mod full_hosts;
 mod network;

@@ -1,13 +1,14 @@
 //! The containers and policies of a full host, and its meters.
 
 use std::fs::File;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, UdpSocket};
 use std::os::fd::AsRawFd as _;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 use lab::judge::nft;
+use lab::namespace::enter;
 use lab::topology::Host;
 use lab::weave::PORT;
 use nix::time::clock_getcpuclockid;
@@ -20,6 +21,9 @@ use crate::pods::policy_costs::apply;
 
 /// Containers of a full host, which is the default limit of Kubernetes
 pub(super) const CONTAINERS: u32 = 110;
+
+/// Port of [`Running::socket`]
+pub(super) const UDP_PORT: u16 = 5000;
 
 /// Number of labels, and of policies
 const APPS: u32 = 10;
@@ -37,6 +41,17 @@ pub(super) struct Running {
     pub(super) path: PathBuf,
     pub(super) address: Ipv4Addr,
     pub(super) attach_time: Duration,
+}
+
+impl Running {
+    /// Opens a socket in the container, which waits this long for a datagram
+    pub(super) fn socket(&self, timeout: Duration) -> Result<UdpSocket> {
+        let socket = enter(&self.path, || {
+            Ok(UdpSocket::bind((Ipv4Addr::UNSPECIFIED, UDP_PORT))?)
+        })?;
+        socket.set_read_timeout(Some(timeout))?;
+        Ok(socket)
+    }
 }
 
 impl Workload {
