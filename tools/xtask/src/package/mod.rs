@@ -6,7 +6,7 @@
 //!                                         ├──► tar, with install.sh
 //!                                         └──► images for `docker load` and Kubernetes
 //! ```
-//! The programs are statically linked, so they run on every distribution. Two builds of a commit give the same bytes:
+//! The programs are statically linked, so they run on every distribution. Packing them twice gives the same bytes:
 //! files have the time of the commit, and no path of the build machine is in them.
 
 mod deb;
