@@ -1,4 +1,4 @@
-//! Isolation between containers of different subnets, and its limits, as documented in `docs/isolation.md`.
+//! Isolation between containers of different subnets, and its limits, as documented in `docs/security.md`.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 

@@ -1,4 +1,4 @@
-//! Hosts behind two routers with NAT: every row of the table in docs/nat.md.
+//! Hosts behind two routers with NAT: every row of the table in docs/paths.md.
 
 use std::net::Ipv4Addr;
 
