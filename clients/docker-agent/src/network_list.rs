@@ -64,9 +64,33 @@ impl NetworkList {
     /// Asks Docker for the list, and tells it to weaved
     pub(crate) async fn report(&self, docker: &Dockerd, weaved: &Client) -> Result<(), ReportError> {
         let _one_at_a_time = self.reporting.lock().await;
-        let networks = self.read(docker).await?.iter().map(Network::spec).collect();
+        let all = self.read(docker).await?;
+        let mut networks = Vec::new();
+        for network in all.iter() {
+            // weaved could not tell such a copy from its original, and would refuse both, on all hosts.
+            if self.overlapped_original(weaved, network).await.is_none() {
+                networks.push(network.spec());
+            }
+        }
         let report = NetworksReport::all(Runtime::Docker, networks);
         Ok(weaved.call_with(&routes::REPORT_NETWORKS, &report).await?)
+    }
+
+    /// Returns the name of the network from which a tool has copied this one, if any host has it in the same subnet
+    pub(crate) async fn overlapped_original(&self, weaved: &Client, network: &Network) -> Option<String> {
+        let copy = network.spec();
+        let (_subnet, name_in_options) = network.subnets().next()?;
+        // Only a copy does not go by the name in its options, so other networks cost no request.
+        let original = name_in_options.filter(|name| *name != copy.name)?;
+        let listed = weaved.call(&routes::NETWORKS).await.unwrap_or_default();
+        let on_hosts = listed.into_iter().flat_map(|listed| listed.hosts);
+        let present = on_hosts.filter(|host| !host.removed).map(|host| host.network);
+        // weaved does not know the networks that Docker has created while it was stopped.
+        let local = self.last().unwrap_or_default();
+        let mut known = present.chain(local.iter().map(Network::spec));
+        known
+            .any(|other| other.name == original && overlap(&other, &copy))
+            .then(|| original.to_owned())
     }
 
     /// Has weaved check a new network against those of all hosts; returns it with its subnets
@@ -101,6 +125,13 @@ pub(crate) async fn check(weaved: &Client, network: NetworkSpec) -> Result<Vec<S
         Err(ClientError::Refused(error)) if error.kind == ErrorKind::Conflict => Err(error.message),
         checked => Ok(checked.unwrap_or_default()),
     }
+}
+
+/// Returns true if two networks have addresses in common
+pub(crate) fn overlap(one: &NetworkSpec, other: &NetworkSpec) -> bool {
+    one.subnets
+        .iter()
+        .any(|subnet| other.subnets.iter().any(|theirs| theirs.overlaps(*subnet)))
 }
 
 /// A weaved of 0.3.0 only chooses subnets

@@ -212,6 +212,7 @@ impl Driver {
             for warning in warnings.iter().chain(&of_weaved) {
                 log::warn!("network {}: {warning}", api::short_id(&call.network_id));
             }
+            self.check_earlier_networks(&spec).await;
         }
         let network = NetworkTraits {
             mtu: spec.mtu,
@@ -225,6 +226,27 @@ impl Driver {
             state.unchecked.insert(call.network_id.clone());
         }
         Ok(reply(&Done {}))
+    }
+
+    /// Checks the unused networks that a new one overlaps, since at their first container it would get them refused
+    async fn check_earlier_networks(&self, new: &NetworkSpec) {
+        let list = &self.cache.network_list;
+        let unchecked = self.new_networks.lock().unchecked.clone();
+        if unchecked.iter().any(|id| list.get(id).is_none()) {
+            let _checked_later_otherwise =
+                tokio::time::timeout(crate::labels::TIMEOUT, list.read(&self.docker)).await;
+        }
+        for id in unchecked {
+            let Some(earlier) = list.get(&id) else { continue };
+            if network_list::overlap(&earlier.spec(), new)
+                && list
+                    .claim(&self.docker, &self.weaved, earlier.spec())
+                    .await
+                    .is_ok()
+            {
+                self.new_networks.lock().unchecked.remove(&id);
+            }
+        }
     }
 
     /// Creates an endpoint with the options of its network
@@ -264,6 +286,14 @@ impl Driver {
         let is_harmless = spec.subnets.is_empty() && !spec.encrypted;
         if is_harmless || self.new_networks.lock().admitted.contains(network.id()) {
             return Ok(());
+        }
+        let list = &self.cache.network_list;
+        if let Some(original) = list.overlapped_original(&self.weaved, network).await {
+            return Err(CallError::Refused(format!(
+                "the network {} is a copy of the network {original}, and overlaps its subnet; remove the copy, and \
+                 create it with another subnet, or through the proxy with none",
+                network.name()
+            )));
         }
         match self
             .weaved

@@ -69,6 +69,7 @@ fn answer(path: &str) -> Value {
             "container": "key:1", "interface": "ethwe0", "mac": "02:00:00:00:00:01", "addresses": []
         }),
         "/v1/ipam/reserve" => json!("10.32.5.129/25"),
+        "/v1/networks/create" => json!({"name": "prod"}),
         _no_answer => Value::Null,
     }
 }
@@ -206,6 +207,70 @@ async fn reserves_and_releases_addresses_of_the_range() {
     assert_eq!(setup.call(Call::ReleaseAddress, given).await, json!({}));
     let request = next_request(&mut requests, "/v1/ipam/release").await;
     assert_eq!(request, json!({"container": "address:10.32.5.129"}));
+}
+
+/// Returns a network whose options the proxy has written for the network `prod`
+fn with_options_of_prod(name: &str, subnet: &str) -> Value {
+    let options = json!({"works.weave.network": "prod", "works.weave.called": "prod"});
+    let ipam = json!({"Driver": "weave", "Options": options, "Config": [{"Subnet": subnet}]});
+    json!({"Id": name, "Name": name, "Driver": "weave", "IPAM": ipam})
+}
+
+#[tokio::test]
+async fn copy_of_a_network_with_its_subnet_is_refused_and_not_reported() {
+    let setup = Setup::new();
+    let mut requests = setup.weaved();
+    let _docker = mock_server(&setup.directory.path().join("docker.sock"), |_path| {
+        json!([
+            with_options_of_prod("stage", "10.32.5.0/24"),
+            with_options_of_prod("prod", "10.32.5.0/24"),
+            with_options_of_prod("edited", "10.32.6.0/24"),
+        ])
+    });
+    let driver = &setup.driver;
+    let list = &driver.cache.network_list;
+    list.report(&driver.docker, &driver.weaved).await.unwrap();
+    let report = loop {
+        let (path, request) = in_time("a report", requests.recv()).await.unwrap();
+        if path == "/v1/networks/report" {
+            break request;
+        }
+    };
+    let reported = report["networks"].as_array().unwrap();
+    let names = Vec::from_iter(reported.iter().map(|network| network["name"].as_str().unwrap()));
+    assert_eq!(names, ["prod", "edited"]);
+
+    for (network, is_refused) in [("stage", true), ("prod", false), ("edited", false)] {
+        let call = json!({"NetworkID": network, "EndpointID": network, "Interface": {}});
+        let reply = setup.call(Call::CreateEndpoint, call).await;
+        match is_refused {
+            true => assert!(reply["Err"].to_string().contains("copy of the network prod")),
+            false => assert_eq!(reply["Err"], Value::Null, "{network}"),
+        }
+    }
+}
+
+#[tokio::test]
+async fn unused_network_is_checked_before_another_one_takes_its_subnet() {
+    let setup = Setup::new();
+    let mut requests = setup.weaved();
+    let _docker = mock_server(&setup.directory.path().join("docker.sock"), |_path| {
+        let ipam = json!({"Driver": "weave", "Config": [{"Subnet": "10.32.5.0/24"}]});
+        json!([{"Id": "n1", "Name": "prod", "Driver": "weave", "IPAM": ipam}])
+    });
+    let mut claimed = || {
+        let sent = std::iter::from_fn(|| requests.try_recv().ok());
+        let claims = sent.filter(|(path, _request)| path == "/v1/networks/create");
+        Vec::from_iter(claims.map(|(_path, request)| request["network"]["name"].clone()))
+    };
+    for id in ["n1", "n2"] {
+        let network = json!({"NetworkID": id, "IPv4Data": [{"Pool": "10.32.5.0/24"}]});
+        assert_eq!(setup.call(Call::CreateNetwork, network).await, json!({}));
+    }
+    assert_eq!(claimed(), ["prod"]);
+    let reply = setup.call(Call::CreateEndpoint, endpoint(json!({}))).await;
+    assert_eq!(reply["Err"], Value::Null);
+    assert!(claimed().is_empty(), "weaved would find the overlap now");
 }
 
 #[tokio::test]
