@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
 pub(crate) use self::multicast::MulticastChoice;
-use self::multicast::MulticastInterfaces;
+use self::multicast::{MulticastInterfaces, usable_networks};
 use crate::container::Container;
 use crate::docker_state::ObservedState;
 use crate::failed_starts::Refusals;
@@ -261,18 +261,13 @@ impl EndpointCache {
         network: &str,
         choice: Option<&MulticastChoice>,
     ) -> bool {
-        let is_preferred = match choice.map(|choice| choice.network.as_deref()) {
-            None => true,
-            Some(Some(preferred)) => preferred == network,
-            // The container is on a LAN, so this interface is no successor either.
-            Some(None) => return false,
-        };
+        let is_preferred = choice.is_none_or(|choice| choice.network.as_deref() == Some(network));
         let mut state = self.lock();
         let State {
             endpoints, multicast, ..
         } = &mut *state;
         multicast.retain(|endpoint| endpoints.contains_key(endpoint));
-        multicast.add(netns, id, is_preferred)
+        multicast.add(netns, id, network, is_preferred)
     }
 
     /// Returns true if an interface of the container in this namespace has the multicast route
@@ -280,14 +275,24 @@ impl EndpointCache {
         self.lock().multicast.has_route(netns)
     }
 
-    /// Removes an interface, and returns the container's next one, which takes over the multicast route
+    /// Removes an interface, and returns the one that has the container's multicast route from now on
     pub(crate) fn remove_multicast_interface(&self, id: &str) -> Option<MulticastSuccessor> {
+        let networks = self.network_list.last().unwrap_or_default();
+        let lans = self.network_list.lans();
         let mut state = self.lock();
         let State {
-            endpoints, multicast, ..
+            endpoints,
+            multicast,
+            inspected,
+            ..
         } = &mut *state;
         multicast.retain(|endpoint| endpoint == id || endpoints.contains_key(endpoint));
-        let (netns, endpoint) = multicast.remove(id)?;
+        let (netns, endpoint) = multicast.remove(id, &networks, |netns| {
+            // Docker answers no inspection while it disconnects the container, so the last one has to do.
+            let container = inspected.values().find(|container| container.netns() == netns)?;
+            let usable = usable_networks(container, networks.iter().chain(lans.iter()));
+            usable.into_iter().find(|network| network.is_on_lan())
+        })?;
         let container = endpoints.get(&endpoint)?.container.clone();
         Some(MulticastSuccessor {
             endpoint,
@@ -325,7 +330,11 @@ impl EndpointCache {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
+    use crate::dockerd::Dockerd;
+    use crate::testing::mock_server;
 
     fn endpoint(key: &str) -> Endpoint {
         Endpoint {
@@ -369,6 +378,45 @@ mod tests {
         );
         cache.remove("e1");
         assert!(cache.add_multicast_interface("e3", "/netns/a", "n1", None));
+    }
+
+    #[tokio::test]
+    async fn multicast_route_moves_by_the_preference_of_a_start() {
+        let directory = tempfile::tempdir().unwrap();
+        let socket = directory.path().join("docker.sock");
+        let _requests = mock_server(&socket, |_path| {
+            let network = |name: &str| json!({"Id": name, "Name": name, "Driver": "weave"});
+            json!([
+                network("weave"),
+                network("zoo"),
+                network("back"),
+                {"Id": "wanted", "Name": "wanted", "Options": {"works.weave.multicast": "true"}},
+                {"Id": "lan", "Name": "lan", "Driver": "macvlan"},
+            ])
+        });
+        let docker = Dockerd::new(api::DockerHost::Unix(socket));
+        // In each case, the container leaves the network that it has joined first.
+        for (joins, expected) in [
+            (["back", "weave", "zoo"].as_slice(), Some("zoo")),
+            (["wanted", "zoo", "back"].as_slice(), Some("back")),
+            (["wanted", "back", "lan"].as_slice(), None),
+            (["wanted", "back", "lan", "bridge"].as_slice(), Some("back")),
+        ] {
+            let cache = EndpointCache::default();
+            cache.network_list.read(&docker).await.unwrap();
+            let networks = BTreeMap::from_iter(joins.iter().map(|name| (*name, json!({}))));
+            let settings = json!({"SandboxKey": "/netns/a", "Networks": networks});
+            let inspection = json!({"Id": "c1", "Name": "/web", "NetworkSettings": settings});
+            cache.remember_inspection(&Arc::new(serde_json::from_value(inspection).unwrap()));
+            for name in joins.iter().filter(|name| !["lan", "bridge"].contains(*name)) {
+                cache.insert(name, endpoint(&format!("key:{name}")));
+                cache.add_multicast_interface(name, "/netns/a", name, None);
+            }
+            cache.remove(joins[0]);
+            let successor = cache.remove_multicast_interface(joins[0]);
+            let successor = successor.map(|successor| successor.endpoint);
+            assert_eq!(successor.as_deref(), expected, "{joins:?}");
+        }
     }
 
     #[test]
