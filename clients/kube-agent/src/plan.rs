@@ -121,8 +121,13 @@ fn known_settings(state: &State, agreed: Option<Shared>, binding: Option<Shared>
             network
         },
         range,
-        // IPv6 comes node by node, and only the operator's word takes it from running pods.
-        ipv6_prefix: ipv6_prefix.or(last.ipv6_prefix).or(agreed.ipv6_prefix),
+        ipv6_prefix: match binding {
+            // The cluster may have given its prefix up while this node was off, so its "none" counts too.
+            Some(_certain) => ipv6_prefix,
+            // IPv6 comes node by node, so a source without a prefix may only be behind.
+            None => ipv6_prefix.or(agreed.ipv6_prefix),
+        },
+        // No change removes these ranges, so a source without them is always behind.
         moved_from: moved_from.or(last.moved_from).or(agreed.moved_from),
     })
 }

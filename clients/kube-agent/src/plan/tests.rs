@@ -342,6 +342,26 @@ fn member_yields_only_to_running_nodes_with_which_the_config_map_concurs() {
 }
 
 #[test]
+fn returning_node_gives_up_a_prefix_that_the_running_nodes_and_the_record_lack() {
+    let without_prefix = Shared {
+        ipv6_prefix: None,
+        ..numbered(1)
+    };
+    let mut case = Case::new_cluster();
+    case.state = State::Marked(Mark {
+        shared: numbered(1),
+        ..mark_of_0_4_0(UID)
+    });
+    case.annotate(0, numbered(1));
+    case.store(UID, without_prefix, true);
+    assert_eq!(case.shared(), numbered(1), "after a restore of both objects");
+    case.annotate(1, without_prefix);
+    assert_eq!(case.shared(), without_prefix);
+    case.variables.push(("WEAVE_IPV6_PREFIX", "fd00:1::/96"));
+    assert_eq!(case.shared(), numbered(1), "while an update turns IPv6 on");
+}
+
+#[test]
 fn record_changes_with_most_of_the_nodes_that_are_up() {
     let prevails = |case: &Case| {
         agreement::prevails(
