@@ -78,15 +78,16 @@ impl Plan {
                 Some(Ipv6Choice::Off | Ipv6Choice::Prefix(_)) | None => {}
             }
         }
-        if !is_founded && let Some(collision) = shared.prefix_collision() {
+        // Annotations and the record can outlast an installation, so they excuse no check. The ConfigMap goes with the
+        // manifest, and if a tool has only emptied it, the nodes that really run fill it again within seconds.
+        let registry = &survey.stored.registry;
+        let is_first = *state == State::Absent && !registry.knows_another_node(&settings.node, nodes);
+        if (is_first || !is_founded)
+            && let Some(collision) = shared.prefix_collision()
+        {
             bail!("{collision}; set WEAVE_IPV6_PREFIX to another prefix, or to auto");
         }
-        let is_first = survey
-            .stored
-            .registry
-            .oldest_peers(&settings.node, nodes)
-            .is_empty();
-        if is_first && *state == State::Absent {
+        if is_first {
             ensure_fit(&shared, surroundings)?;
         }
         Ok(Self {

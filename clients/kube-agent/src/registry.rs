@@ -103,6 +103,13 @@ impl Registry {
             .collect()
     }
 
+    /// Returns true if it has an entry of another Node that still exists; annotations do not count
+    pub(crate) fn knows_another_node(&self, own_node: &str, nodes: &Nodes) -> bool {
+        self.entries
+            .iter()
+            .any(|entry| entry.node != own_node && nodes.has_uid(&entry.node, &entry.uid))
+    }
+
     /// Returns the record for which its keys stand; none if it is empty, or a copy from another cluster
     pub(crate) fn to_record(&self, cluster: Option<&str>, nodes: &Nodes) -> Option<Record> {
         let is_founded = self.knows_a_node(nodes);

@@ -158,6 +158,27 @@ fn colliding_range_stops_only_a_new_installation() {
 }
 
 #[test]
+fn annotations_of_an_earlier_installation_excuse_no_collision() {
+    let given_range = [("IPALLOC_RANGE", "10.43.0.0/16")];
+    let given_move = [("MOVE_FROM", "10.244.0.0/16,fd00:1::/56")];
+    for (earlier, variables, refusal) in [
+        (43, &[][..], "overlaps 10.43.0.0/16 of the Services"),
+        (1, &given_range[..], "overlaps 10.43.0.0/16 of the Services"),
+        (1, &given_move[..], "overlaps fd00:1::/56 of the other network"),
+    ] {
+        let mut case = Case::new_cluster();
+        case.variables.extend_from_slice(variables);
+        case.annotate(1, numbered(earlier));
+        let error = case.plan().unwrap_err().to_string();
+        assert!(error.contains(refusal), "{error}");
+
+        // A node that really runs registers again, and its network is joined as it is.
+        case.survey.stored.registry.entries.push(entry(1, "n01", "u1"));
+        assert_eq!(case.shared().network, numbered(earlier).network);
+    }
+}
+
+#[test]
 fn installation_of_0_3_0_keeps_its_name_and_range() {
     let mut case = Case::running_cluster();
     assert!(
