@@ -45,6 +45,7 @@ use crate::why::WhyArgs;
 #[command(name = "weavectl", version, max_term_width = 100, after_help = OVERVIEW)]
 #[command(long_version = env!("LONG_VERSION"))]
 #[command(mut_subcommands = json::with_json_flag, with_groups())]
+#[command(next_help_heading = "Global options")]
 pub(crate) struct Cli {
     #[command(flatten)]
     pub(crate) socket: SocketOption,
@@ -263,6 +264,24 @@ mod tests {
     use clap::CommandFactory as _;
 
     use super::*;
+
+    #[test]
+    fn short_help_of_launch_fits_two_screens_and_the_long_one_is_grouped() {
+        let mut cli = Cli::command();
+        cli.build();
+        for name in ["launch", "restart"] {
+            let command = cli.find_subcommand_mut(name).unwrap();
+            let short = command.render_help().to_string();
+            assert!(short.lines().count() <= 80, "{short}");
+            assert!(short.contains("--password-file"), "{short}");
+            let long = command.render_long_help().to_string();
+            assert!(long.contains("Arguments:\n  [PEER]"), "{long}");
+            for arg in command.get_opts().filter(|arg| !arg.is_hide_set()) {
+                assert!(arg.get_help_heading().is_some(), "{arg} has no heading");
+                assert!(long.contains(&arg.to_string()), "--help lacks {arg}");
+            }
+        }
+    }
 
     #[test]
     fn command_line_is_consistent() {

@@ -252,7 +252,7 @@ EXAMPLES:
 pub(crate) const RMPEER: &str = "\
 A host releases its addresses with `weavectl reset`, and others use them as a last resort when it has been \
 unreachable for the lease (--ipalloc-lease). Use rmpeer for a host that is gone for good: its addresses are free \
-at once.
+as soon as the other hosts have confirmed the removal.
 
 EXAMPLES:
   weavectl rmpeer host3

@@ -28,6 +28,7 @@ mod docker;
 pub mod env_file;
 mod environment;
 mod given;
+mod help;
 mod ipalloc;
 mod ipv6;
 mod layer;
@@ -53,6 +54,7 @@ pub use docker::{
 };
 pub use environment::{parse, parse_command, try_parse_from, variable_of, with_variables};
 pub use given::Given;
+pub use help::arrange_help;
 pub use ipalloc::{DEFAULT_RANGE, IpallocInit, IpallocRange, standard_ranges};
 pub use ipv6::Ipv6Choice;
 pub use layer::{Flags, Layer, PASSWORD, Source, Value, names};

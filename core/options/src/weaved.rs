@@ -45,6 +45,7 @@ weavectl launch starts weaved in the background. Exit status: 0 after a requeste
 /// vSwitch datapath
 #[derive(Debug, Clone, Parser)]
 #[command(name = "weaved", version, max_term_width = 100, after_help = EXAMPLES)]
+#[command(mut_args = crate::arrange_help)]
 pub struct WeavedArgs {
     /// Options that weavectl launch passes on
     #[command(flatten)]

@@ -119,26 +119,43 @@ fn notes(command: &Command) -> Vec<String> {
         .collect()
 }
 
-/// Returns the page with a table of options for each program
+/// Returns the page with the options of each program, by subject
 pub(super) fn options() -> String {
     let mut text = OPTIONS.to_owned();
     for (program, settings) in settings() {
-        let _infallible = writeln!(
-            text,
-            "\n## Options of {program}\n\n| option and variable | default | description |\n|---|---|---|"
-        );
-        for (variable, arg) in settings {
-            let (help, default) = described(&arg);
-            let option = arg
-                .get_long()
-                .map_or_else(|| "PEER".to_owned(), |long| format!("--{long}"));
-            row(
-                &mut text,
-                &[&format!("`{option}`<br>`{variable}`"), &default, &help],
-            );
+        let _infallible = writeln!(text, "\n## Options of {program}");
+        let mut headings = Vec::new();
+        for (_variable, arg) in &settings {
+            if !headings.contains(&subject(arg)) {
+                headings.push(subject(arg));
+            }
+        }
+        for heading in &headings {
+            if headings.len() > 1 {
+                let _infallible = writeln!(text, "\n### {heading}");
+            }
+            text.push_str("\n| option and variable | default | description |\n|---|---|---|\n");
+            for (variable, arg) in settings
+                .iter()
+                .filter(|(_variable, arg)| subject(arg) == *heading)
+            {
+                let (help, default) = described(arg);
+                let option = arg
+                    .get_long()
+                    .map_or_else(|| "PEER".to_owned(), |long| format!("--{long}"));
+                row(
+                    &mut text,
+                    &[&format!("`{option}`<br>`{variable}`"), &default, &help],
+                );
+            }
         }
     }
     text
+}
+
+/// Returns the heading of an option in the help; only the list of peers has none there
+fn subject(arg: &Arg) -> &str {
+    arg.get_help_heading().unwrap_or("Peers")
 }
 
 /// Returns the help of an argument with its possible values, and its default
@@ -197,11 +214,11 @@ An error makes the host *degraded* and fails `weavectl check`; a warning does ne
 ";
 
     const ROUTES: &str = "\
-# Routes
+# API endpoints
 
 This page is generated from the OpenAPI document of the [control API](api.md), which has the fields of all types.
 
-| route | request | response | description |
+| endpoint | request | response | description |
 |---|---|---|---|
 ";
 
@@ -264,7 +281,7 @@ This page is generated from the OpenAPI document of the [control API](api.md), w
         for (name, text) in [
             ("commands.md", commands()),
             ("options.md", options()),
-            ("routes.md", routes()),
+            ("api-endpoints.md", routes()),
             ("problems.md", problems()),
         ] {
             if std::env::var_os("REWRITE_PAGES").is_some() {

@@ -9,6 +9,7 @@ use options::{LogOptions, Values, WeavedOptions};
 use super::docker_settings::DockerLaunchOptions;
 
 #[derive(Debug, Args)]
+#[command(mut_args = options::arrange_help)]
 pub(crate) struct LaunchArgs {
     #[command(flatten)]
     pub(super) weaved: WeavedOptions,
