@@ -13,7 +13,7 @@ const CATCH_UP: Duration = Duration::from_secs(1);
 pub(super) struct Presence {
     /// The other hosts that frames reach
     routed: BTreeSet<PeerName>,
-    /// The neighbors of the previous run that have had no path since; they have routes at first, though they may be dead
+    /// The neighbors of the previous run that have had no path since; they have routes at first, but may be dead
     pub(super) unheard: BTreeSet<PeerName>,
     /// One of the routed hosts has given a sign of life
     has_contact: bool,
