@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::TcpListener;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use api::{PasswordState, StatusReport};
 use lab::backend;
 use lab::requirement::Kernel;
@@ -332,9 +332,14 @@ struct Unit {
 
 impl Unit {
     fn of(machine: &Machine) -> Result<Self> {
+        // One question, since separate ones could mix the state of a killed run with the process of the next one.
+        let shown = machine.output(&["systemctl", "show", "--all", "weaved.service"])?;
         let property = |name: &str| -> Result<String> {
-            let value = machine.run(&["systemctl", "show", "-P", name, "weaved.service"])?;
-            Ok(value.ok()?.trim().to_owned())
+            let mut values = shown.lines().filter_map(|line| line.split_once('='));
+            let (_name, value) = values
+                .find(|(key, _value)| *key == name)
+                .with_context(|| format!("systemd shows no {name}"))?;
+            Ok(value.trim().to_owned())
         };
         Ok(Self {
             active: property("ActiveState")?,
