@@ -159,7 +159,8 @@ impl Containers {
             self.host_leg.exposed(),
             self.repairs.clone(),
         );
-        if options.kubernetes && !options.accept_routes.is_empty() {
+        // Also without --kubernetes: any runtime may start pods, and this host routes them all.
+        if !options.accept_routes.is_empty() {
             packet_filter.route_back();
         }
         // The rules of an earlier run are still in effect, and weaved itself refuses containers meanwhile.
