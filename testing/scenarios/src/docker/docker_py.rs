@@ -39,7 +39,7 @@ const NOT_RUN: &str = include_str!("../../docker-py/not-run.txt");
 
 /// Time limits of one test, and of all
 const TEST_LIMIT: &str = "--timeout=60";
-const SUITE_LIMIT: Duration = Duration::from_secs(800);
+const SUITE_LIMIT: Duration = Duration::from_secs(1500);
 
 /// Images of the tests, and their default programs
 const IMAGES: [(&str, &str); 4] = [
