@@ -541,7 +541,11 @@ fn refuse_taken(records: &Records, id: &InterfaceId, addresses: &[IpNetwork]) ->
         let mut others = records.iter().filter(|record| record.id != *id);
         let taken = others.find(|record| record.addresses.iter().any(|taken| taken.ip() == address.ip()));
         if let Some(other) = taken {
-            let text = format!("{} is in use by container {}", address.ip(), other.id);
+            let cure = match other.is_muted {
+                true => ", which is muted; remove or detach it",
+                false => "",
+            };
+            let text = format!("{} is in use by container {}{cure}", address.ip(), other.id);
             return Err(ApiError::new(ErrorKind::Conflict, text));
         }
     }
