@@ -59,13 +59,7 @@ impl ControlPlane {
         now: Instant,
     ) -> Option<std::net::Ipv4Addr> {
         let own = self.config.name;
-        if self.floating.ledger.get(name).is_none() {
-            let table = &mut self.auxiliary.table.state;
-            self.floating
-                .ledger
-                .define(name, Some(offer.next_hop.into()), None, table, self.unix_ms)
-                .ok()?;
-        }
+        // After a release, a container may have the former address, so the driver gets another one.
         let entry = self.floating.ledger.get(name)?;
         let address = entry.ip()?;
         // Of two hosts, neither can tell which one is cut off.

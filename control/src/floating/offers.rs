@@ -24,7 +24,7 @@ impl Topic for RouteOffers {
     type Value = Offer;
 }
 
-/// The selected containers of a host: for the id of each route, a number that grows with each new selection
+/// The selected containers of a host: for each [audience](Offer::audience), a number that grows with each new selection
 pub(crate) struct Selections;
 
 impl Topic for Selections {
@@ -53,7 +53,7 @@ pub(crate) struct Offer {
     pub(super) managed: bool,
     /// The address of the router on the network
     pub(super) address: Ipv4Addr,
-    /// A copy, from which the router restores the reservation if the last other router has just released it
+    /// A copy, for hosts that get the offer before the reservation
     pub(super) next_hop: Ipv4Addr,
     pub(super) has_rules: bool,
     /// Another router should take over
@@ -69,7 +69,18 @@ impl Offer {
     }
 
     pub(super) fn id(&self) -> String {
-        let identity = (self.spec.prefix, &self.spec.selector, self.floating_source());
+        self.id_with(self.floating_source())
+    }
+
+    /// Returns the key of its selections, which a change of the source leaves as it is
+    ///
+    /// Otherwise the router would not know its clients until their hosts have followed, and would masquerade them.
+    pub(super) fn audience(&self) -> String {
+        self.id_with(None)
+    }
+
+    fn id_with(&self, source: Option<IpAddr>) -> String {
+        let identity = (self.spec.prefix, &self.spec.selector, source);
         let hash = blake3::hash(&serde_json::to_vec(&identity).unwrap_or_default());
         hash.to_hex().chars().take(16).collect()
     }
@@ -91,7 +102,7 @@ impl Offer {
 #[derive(Debug, Default)]
 pub(super) struct Offers {
     pub(super) routes: BTreeMap<String, BTreeMap<PeerName, Offer>>,
-    /// By route, and then by host and container
+    /// By audience, and then by host and container
     pub(super) selections: BTreeMap<String, BTreeMap<(PeerName, Ipv4Addr), u64>>,
     /// By router and host
     pub(super) receipts: BTreeMap<(PeerName, PeerName), u64>,

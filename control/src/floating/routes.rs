@@ -132,12 +132,41 @@ impl ControlPlane {
             fault: None,
             obstacle: None,
         };
+        let name = offer.next_hop_name();
         self.change_offers(|own| {
             // A repeated command must not cause a failover.
             offer.has_rules = own.get(&offer.id()).is_some_and(|earlier| earlier.has_rules);
             own.retain(|_id, earlier| !offer.spec.replaces(&earlier.spec));
             own.insert(offer.id(), offer);
-        })
+        })?;
+        self.reserve_next_hop(&name, uplink.spare)
+    }
+
+    /// Gives an address that the allocation has granted to one of this host's routes whose next hop was released
+    pub fn renew_next_hop(&mut self, spare: Ipv4Addr) -> Result<(), ApiError> {
+        match self.missing_next_hop() {
+            Some(name) => self.reserve_next_hop(&name, spare),
+            None => Ok(()),
+        }
+    }
+
+    /// Other hosts release a next hop when they know no router for it, as after the removal of this host
+    fn missing_next_hop(&self) -> Option<String> {
+        let routes = self.floating.offers.routes.values();
+        let own = routes.filter_map(|offers| offers.get(&self.config.name));
+        own.map(Offer::next_hop_name)
+            .find(|name| self.floating.ledger.get(name).is_none())
+    }
+
+    fn reserve_next_hop(&mut self, name: &str, spare: Ipv4Addr) -> Result<(), ApiError> {
+        let ledger = &mut self.floating.ledger;
+        if ledger.get(name).is_some() {
+            return Ok(());
+        }
+        let table = &mut self.auxiliary.table.state;
+        ledger
+            .define(name, Some(spare.into()), None, table, self.unix_ms)
+            .map_err(no_room)
     }
 
     /// Asks the other routers to take over one route of this host, or all
@@ -202,14 +231,18 @@ impl ControlPlane {
             .max(self.unix_ms);
         let mut entries: BTreeMap<Ipv4Addr, BTreeMap<String, u64>> = BTreeMap::new();
         for (id, address) in self.floating.snapshot.selections(records) {
+            let Some(offer) = offers.routes.get(&id).and_then(|routers| routers.values().next()) else {
+                continue;
+            };
+            let audience = offer.audience();
             let known = offers
                 .selections
-                .get(&id)
+                .get(&audience)
                 .and_then(|selected| selected.get(&(own, address)));
             entries
                 .entry(address)
                 .or_default()
-                .insert(id, known.copied().unwrap_or(next));
+                .insert(audience, known.copied().unwrap_or(next));
         }
         self.auxiliary
             .table
@@ -256,6 +289,7 @@ impl ControlPlane {
                     listed.active.is_none(),
                 )
             });
+        snapshot.lacks_next_hop = self.missing_next_hop().is_some();
         snapshot.subnets = self.container_subnets();
         let internal = self
             .present_networks()
@@ -331,7 +365,8 @@ impl ControlPlane {
             .map(|entry| entry.host)
             .filter(|host| offers.get(host).is_some_and(|offer| offer.has_rules));
         let receipt = last.and_then(|router| state.offers.receipts.get(&(router, own)));
-        for ((host, address), serial) in state.offers.selections.get(id).into_iter().flatten() {
+        let selections = state.offers.selections.get(&first.audience());
+        for ((host, address), serial) in selections.into_iter().flatten() {
             if *host == own && receipt >= Some(serial) {
                 route.confirmed.insert(*address);
             }

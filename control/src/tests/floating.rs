@@ -255,6 +255,34 @@ fn a_returning_router_takes_over_only_with_a_higher_priority() {
     }
 }
 
+#[test]
+fn a_removed_router_returns_without_its_former_next_hop() {
+    let mut world = with_reservation();
+    advertise(&mut world, 2, 0);
+    world.run(MINUTE);
+    let former = act(&mut world, 2, ControlPlane::floating).routes[0]
+        .listed
+        .next_hop;
+    isolate(&mut world, 2);
+    world.run(MINUTE);
+    let gone = world.hosts[2].name().to_string();
+    request(&mut world, 1, IpamRequest::RemovePeer(gone));
+    world.run(MINUTE);
+    assert!(!world.hosts[1].plane().is_reserved(former));
+
+    world.heal();
+    world.run(3 * MINUTE);
+
+    assert!(world.hosts.iter().all(|host| !host.plane().is_reserved(former)));
+    assert!(act(&mut world, 2, ControlPlane::floating).lacks_next_hop);
+    let spare = Ipv4Addr::new(10, 32, 9, 9);
+    act(&mut world, 2, |plane, _now| plane.renew_next_hop(spare)).unwrap();
+    world.run(MINUTE);
+    assert_eq!(routers(&mut world), [2]);
+    let seen = act(&mut world, 1, ControlPlane::floating);
+    assert_eq!(seen.routes[0].listed.next_hop, spare);
+}
+
 fn take_any_step(world: &mut World, rng: &mut StdRng) {
     let host = rng.random_range(0..HOSTS);
     match rng.random_range(0..12) {

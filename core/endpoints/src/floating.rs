@@ -26,6 +26,8 @@ pub struct Floating {
     pub underlay: BTreeSet<IpAddr>,
     /// Frames reach this host only while its weaved runs
     pub needs_daemon: bool,
+    /// A route of this host needs a new address for its next hop
+    pub lacks_next_hop: bool,
 }
 
 /// A reserved address

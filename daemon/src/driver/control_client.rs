@@ -18,6 +18,7 @@ use ipnetwork::{IpNetwork, Ipv4Network};
 use model::{ContainerId, PeerName, Target};
 use tokio::sync::{mpsc, oneshot};
 
+pub(crate) use self::addresses::passing_id;
 use crate::credentials::network;
 use crate::driver::client_disconnect;
 use crate::driver::control_task::{Input, Visit};

@@ -5,14 +5,30 @@
 
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
+use std::time::Instant;
 
+use endpoints::floating::AdvertisedRoute;
 use endpoints::wanted::View;
 use netfilter::router::ServedRoute;
 use netlink::netfilter::Entries;
 
+use super::{CHECK_INTERVAL, LINGER};
+
+/// The passes over conntrack
+///
+/// After a handover, local containers send to the former router until its successor has announced itself. These packets
+/// make wrong entries again on both routers, so a change of the role has further passes.
+#[derive(Debug, Default)]
+pub(super) struct Sweeps {
+    /// The translations of the last pass; none before the first one
+    present: Option<Translations>,
+    /// The translations before the last change of the role, and its time
+    repetition: Option<(Translations, Instant)>,
+}
+
 /// The routes for which this host is the active router, in the order in which they count
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Translations(Arc<[ServedRoute]>);
+struct Translations(Arc<[ServedRoute]>);
 
 /// The source that a route gives to a connection
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,23 +47,69 @@ struct Connection {
     seen: IpAddr,
 }
 
-impl Translations {
+impl Sweeps {
     /// Removes the entries of conntrack that a change of the routes has made wrong; returns true if one has left
     pub(super) async fn follow(&mut self, view: &View) -> bool {
-        let held = view.floating.routes.iter().filter(|route| route.is_held);
-        let present = Self(held.filter_map(|route| super::served(route, view)).collect());
-        if present == *self {
-            return false;
+        let now = Instant::now();
+        if self.present.is_none() {
+            // The previous run may have ended before the last packets of its handover.
+            let handed_over = Translations::of(view, |route| !route.is_held && route.listed.source.is_some());
+            self.repetition = (!handed_over.0.is_empty()).then_some((handed_over, now));
         }
-        let earlier = std::mem::replace(self, present.clone());
-        let is_kept = |route: &ServedRoute| present.0.iter().any(|kept| kept.spec == route.spec);
-        let has_lost_route = !earlier.0.iter().all(is_kept);
-        let mut routes = earlier.0.iter().chain(&*present.0);
+        let present = Translations::of(view, |route| route.is_held);
+        let mut has_lost_route = false;
+        for earlier in self.due(&present, now) {
+            has_lost_route |= !earlier.is_served_by(&present);
+            present.clone().sweep(earlier, view).await;
+        }
+        has_lost_route
+    }
+
+    /// Returns the earlier translations whose entries have to be removed now
+    fn due(&mut self, present: &Translations, now: Instant) -> Vec<Translations> {
+        let mut due = Vec::new();
+        if let Some((earlier, changed_at)) = self.repetition.clone() {
+            let age = now.saturating_duration_since(changed_at);
+            // A busy host gets the announcement late, so this goes on until the next check.
+            due.extend((age >= LINGER).then_some(earlier));
+            self.repetition.take_if(|_repetition| age >= CHECK_INTERVAL);
+        }
+        let earlier = self.present.replace(present.clone()).unwrap_or_default();
+        if !(earlier.is_served_by(present) && present.is_served_by(&earlier)) {
+            // The routes of an unfinished repetition stay in it.
+            let unfinished = self.repetition.take().map(|(routes, _changed_at)| routes);
+            let mut lost = Vec::from_iter(unfinished.iter().flat_map(|routes| routes.0.iter()));
+            lost.retain(|route| !present.serves(route) && !earlier.serves(route));
+            let routes = earlier.0.iter().chain(lost).cloned().collect();
+            self.repetition = Some((Translations(routes), now));
+        }
+        due.extend((earlier != *present).then_some(earlier));
+        due
+    }
+}
+
+impl Translations {
+    fn of(view: &View, counts: impl Fn(&AdvertisedRoute) -> bool) -> Self {
+        let routes = view.floating.routes.iter().filter(|route| counts(route));
+        Self(routes.filter_map(|route| super::served(route, view)).collect())
+    }
+
+    fn serves(&self, route: &ServedRoute) -> bool {
+        self.0.iter().any(|own| own.spec == route.spec)
+    }
+
+    fn is_served_by(&self, other: &Self) -> bool {
+        self.0.iter().all(|route| other.serves(route))
+    }
+
+    /// Removes the entries that the change from earlier routes has left with a wrong source
+    async fn sweep(self, earlier: Self, view: &View) {
+        let mut routes = earlier.0.iter().chain(&*self.0);
         let has_ipv6 = routes.any(|route| route.spec.prefix.is_ipv6());
         let inside = view.with_derived(&view.floating.subnets);
         let is_stale = move |client, server, seen| {
             !inside.iter().any(|subnet| subnet.contains(server))
-                && present.outdates(&earlier, Connection { client, server, seen })
+                && self.outdates(&earlier, Connection { client, server, seen })
         };
         let forget = move || {
             let of_ipv6 = has_ipv6.then_some(Entries::Ipv6(Ipv6Addr::UNSPECIFIED));
@@ -58,7 +120,6 @@ impl Translations {
             }
         };
         let _stopping = tokio::task::spawn_blocking(forget).await;
-        has_lost_route
     }
 
     /// Returns true if the change from earlier routes leaves a connection with a wrong source
@@ -110,6 +171,23 @@ mod tests {
             }
         };
         Translations(sources.iter().map(route).collect())
+    }
+
+    #[test]
+    fn a_change_of_the_role_is_swept_again_until_the_next_check() {
+        let none = routes(&[]);
+        let held = routes(&[Some(EGRESS)]);
+        let mut sweeps = Sweeps::default();
+        let mut now = Instant::now();
+        for (before, after) in [(&none, &held), (&held, &none)] {
+            let once = vec![before.clone()];
+            assert_eq!(sweeps.due(after, now), once);
+            assert_eq!(sweeps.due(after, now + LINGER / 2), []);
+            assert_eq!(sweeps.due(after, now + LINGER), once);
+            now += CHECK_INTERVAL;
+            assert_eq!(sweeps.due(after, now), once);
+            assert_eq!(sweeps.due(after, now), []);
+        }
     }
 
     #[test]

@@ -12,7 +12,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use api::{ApiError, ListedRoute, RouteSpec, catalog};
+use api::{AddressSpec, ApiError, ListedRoute, RouteSpec, catalog};
 use control::RouterReport;
 use endpoints::floating::AdvertisedRoute;
 use endpoints::wanted::View;
@@ -22,8 +22,9 @@ use netfilter::router::{PublishedPorts, RouteRules, ServedRoute};
 use netfilter::tables::Tables;
 use service::repairs::Repairs;
 use tokio::sync::Mutex;
+use tokio::task::JoinHandle;
 
-use self::connections::Translations;
+use self::connections::Sweeps;
 use self::role::Role;
 use crate::driver::control_client::ControlClient;
 use crate::namespaces::{Depth, Namespaces};
@@ -55,8 +56,9 @@ struct Applied {
     is_idle: bool,
     checked_at: Option<Instant>,
     table: Option<RouteRules>,
-    /// The translations that conntrack was last brought into line with
-    translations: Translations,
+    sweeps: Sweeps,
+    /// The latest request for a new next hop
+    renewal: Option<JoinHandle<()>>,
     selections: Option<BTreeSet<(String, Ipv4Addr)>>,
     role: Role,
     failure: Option<String>,
@@ -134,6 +136,10 @@ impl Routers {
         if is_check {
             applied.checked_at = Some(Instant::now());
         }
+        if view.floating.lacks_next_hop && applied.renewal.as_ref().is_none_or(JoinHandle::is_finished) {
+            // The address may have to come from another host, for which the reconciler must not wait.
+            applied.renewal = Some(tokio::spawn(renew_next_hop(self.control.clone())));
+        }
         let outcome = self.apply(&mut applied, &view, is_check).await;
         let mut problems = verdicts::problems(&self.namespaces.floating(), &self.namespaces.records());
         let routes = &view.floating.routes;
@@ -191,7 +197,7 @@ impl Routers {
             .await;
         let (role, has_lost_route) = tokio::join!(
             applied.role.serve(self, view, &uplinks, is_check),
-            applied.translations.follow(view)
+            applied.sweeps.follow(view)
         );
         if has_lost_route {
             // Policies drop a local container's segments that have no entry, and weaved may be about to stop.
@@ -265,7 +271,10 @@ impl Routers {
         if tokio::time::timeout(HANDOVER_TIMEOUT, handover).await.is_err() {
             log::warn!("no other router has taken over within {HANDOVER_TIMEOUT:?}");
         }
-        tokio::join!(self.follow(), tokio::time::sleep(LINGER));
+        self.follow().await;
+        tokio::time::sleep(LINGER).await;
+        // Local containers may have made new entries in conntrack meanwhile, and weaved may be about to stop.
+        self.follow().await;
     }
 
     /// Puts a change of the routes into force on this host, and in its containers
@@ -275,6 +284,17 @@ impl Routers {
         self.follow().await;
         self.namespaces.converge_containers(&BTreeSet::new()).await;
         self.applied.lock().await.failure.clone().map_or(Ok(()), Err)
+    }
+}
+
+/// Gets a new address for a next hop that was released; the next check repeats a failed attempt
+async fn renew_next_hop(control: ControlClient) {
+    let renewed = control.with_granted(AddressSpec::DefaultSubnet, |plane, spare, _now| {
+        plane.renew_next_hop(spare.ip())
+    });
+    if let Err(error) = renewed.await {
+        log::warn!("a route of this host has no next hop: {error}");
+        tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }
 

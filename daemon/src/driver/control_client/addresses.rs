@@ -1,10 +1,10 @@
 //! Requests that allocate, keep and release the addresses of containers.
 
 use std::net::Ipv4Addr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use api::{AddressSpec, Addresses, ApiError, ErrorKind};
-use control::{IpamRequest, KeptAddress, RequestId, Response};
+use control::{ControlPlane, IpamRequest, KeptAddress, RequestId, Response};
 use ipnetwork::{IpNetwork, Ipv4Network};
 use model::ContainerId;
 
@@ -15,6 +15,13 @@ use crate::driver::client_disconnect;
 const WAIT_AFTER_START: Duration = Duration::from_secs(7);
 const WAIT_FOR_HOLDER: Duration = Duration::from_secs(1);
 const VACANCY_CHECK: Duration = Duration::from_millis(50);
+
+/// Returns an id that no container has, so that a restart frees its address
+pub(crate) fn passing_id() -> Result<ContainerId, ApiError> {
+    let id = format!("reserving:{:x}", rand::random::<u64>());
+    id.parse()
+        .map_err(|fault| ApiError::new(ErrorKind::Internal, format!("{id} is no id: {fault}")))
+}
 
 impl ControlClient {
     /// Allocates an address for a container that does not exist yet
@@ -135,6 +142,23 @@ impl ControlClient {
         Ok(expect!(response, Response::Address).map(IpNetwork::V4)?)
     }
 
+    /// Keeps an address from all other uses while a change takes it out of the allocation
+    pub(crate) async fn with_granted(
+        &self,
+        spec: AddressSpec,
+        change: impl FnOnce(&mut ControlPlane, Ipv4Network, Instant) -> Result<(), ApiError> + Send + 'static,
+    ) -> Result<(), ApiError> {
+        let id = passing_id()?;
+        let granted = api::ipv4_networks(&self.acquire(&id, &[spec], &[]).await?);
+        let address = granted
+            .first()
+            .copied()
+            .ok_or_else(|| ApiError::new(ErrorKind::Internal, "no address was allocated"))?;
+        let outcome = self.change(move |plane, now| change(plane, address, now)).await;
+        self.release(&id, None).await;
+        outcome
+    }
+
     async fn is_reserved(&self, address: Ipv4Addr) -> bool {
         self.read(move |plane, _now| plane.is_reserved(address))
             .await
@@ -176,12 +200,9 @@ impl ControlClient {
     /// Waits until a check passes that depends on news from other hosts, or returns its last refusal
     pub(crate) async fn await_news(
         &self,
-        check: impl Fn(&control::ControlPlane, std::time::Instant) -> Result<(), ApiError>
-        + Clone
-        + Send
-        + 'static,
+        check: impl Fn(&ControlPlane, Instant) -> Result<(), ApiError> + Clone + Send + 'static,
     ) -> Result<(), ApiError> {
-        let started = std::time::Instant::now();
+        let started = Instant::now();
         loop {
             let Err(refusal) = self.read(check.clone()).await? else {
                 return Ok(());

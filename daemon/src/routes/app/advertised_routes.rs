@@ -22,18 +22,19 @@ impl App {
             .await??;
         let (device, floats) = self.routers.find_uplink(&spec).await?;
         let address = self.router_address().await?;
-        self.with_granted(AddressSpec::DefaultSubnet, move |plane, spare, _now| {
-            plane.advertise(
-                request,
-                Uplink {
-                    device,
-                    floats,
-                    address,
-                    spare: spare.ip(),
-                },
-            )
-        })
-        .await?;
+        self.control
+            .with_granted(AddressSpec::DefaultSubnet, move |plane, spare, _now| {
+                plane.advertise(
+                    request,
+                    Uplink {
+                        device,
+                        floats,
+                        address,
+                        spare: spare.ip(),
+                    },
+                )
+            })
+            .await?;
         let in_force = self.routers.put_into_force().await;
         self.stored().await?;
         let fault = self.routers.own_route(&spec).and_then(|route| route.own?.fault);

@@ -1,7 +1,5 @@
 //! The requests that make and end reservations, also by the annotations of a pod.
 
-use std::time::Instant;
-
 use api::{
     AddressSpec, AddressSpecs, ApiError, ErrorKind, InterfaceRequest, PodDescription, Reservation,
     ReservationRequest,
@@ -9,10 +7,10 @@ use api::{
 use control::ControlPlane;
 use endpoints::InterfaceId;
 use ipnetwork::{IpNetwork, Ipv4Network};
-use model::ContainerId;
 
 use super::App;
 use crate::attachments::POD_INTERFACE;
+use crate::driver::control_client::passing_id;
 
 impl App {
     pub(crate) async fn reservations(&self) -> Result<Vec<Reservation>, ApiError> {
@@ -69,7 +67,7 @@ impl App {
             .await?;
         let reserve = move |plane: &mut ControlPlane, address, now| plane.reserve(&name, address, owner, now);
         let Some(address) = self.address_of_container(spec) else {
-            return self.with_granted(spec, reserve).await;
+            return self.control.with_granted(spec, reserve).await;
         };
         self.control
             .change(move |plane, now| reserve(plane, address, now))
@@ -89,26 +87,6 @@ impl App {
             .change(move |plane, now| plane.release_reservation(&name, now))
             .await?;
         self.stored().await
-    }
-
-    /// Keeps an address from all other uses while a change takes it out of the allocation
-    pub(super) async fn with_granted(
-        &self,
-        spec: AddressSpec,
-        change: impl FnOnce(&mut ControlPlane, Ipv4Network, Instant) -> Result<(), ApiError> + Send + 'static,
-    ) -> Result<(), ApiError> {
-        let id = passing_id()?;
-        let granted = api::ipv4_networks(&self.control.acquire(&id, &[spec], &[]).await?);
-        let address = granted
-            .first()
-            .copied()
-            .ok_or_else(|| ApiError::new(ErrorKind::Internal, "no address was allocated"))?;
-        let outcome = self
-            .control
-            .change(move |plane, now| change(plane, address, now))
-            .await;
-        self.control.release(&id, None).await;
-        outcome
     }
 
     /// Gives the request of a pod the address of its annotations, and checks its claims
@@ -279,13 +257,6 @@ fn if_it_suits(known: Reservation, requested: Option<AddressSpec>) -> Result<Res
 
 fn namespace_of(name: &str) -> Option<&str> {
     name.split_once('/').map(|(namespace, _name)| namespace)
-}
-
-/// Returns an id that no container has, so that a restart frees its address
-fn passing_id() -> Result<ContainerId, ApiError> {
-    format!("reserving:{:x}", rand::random::<u64>())
-        .parse()
-        .map_err(bad_input)
 }
 
 pub(super) fn one_address(spec: AddressSpec) -> Result<AddressSpecs, ApiError> {

@@ -48,6 +48,7 @@ const PREFIXES: [(IpVersion, &str); 2] = [
 ];
 const SERVER: Ipv4Addr = Ipv4Addr::new(192, 168, 102, 5);
 const EGRESS: Ipv4Addr = Ipv4Addr::new(192, 168, 102, 100);
+const OTHER_EGRESS: Ipv4Addr = Ipv4Addr::new(192, 168, 102, 101);
 const SELECTOR: &str = "--selector=app=billing";
 
 /// Arguments that `route advertise` refuses, each with a part of its message
@@ -95,6 +96,7 @@ fn act(lab: &mut Lab, wire: Wire) -> Result<()> {
     stage.routes_all().context("a plain route")?;
     stage.translates_selected(lab).context("an egress address")?;
     stage.fails_over().context("failover")?;
+    stage.changes_source().context("another egress address")?;
     stage.loses_packets().context("without a router")?;
     stage.leaves_nothing().context("the end of the routes")
 }
@@ -222,6 +224,33 @@ impl Stage {
         self.connect(&self.router1.billing.both(), EGRESS).map(drop)
     }
 
+    /// The worker's weaved is stopped, so its containers go on sending to the next hop of the former source
+    fn changes_source(&self) -> Result<()> {
+        // Only the kernel's path works without weaved.
+        if self.path != PathKind::Fastdp {
+            return Ok(());
+        }
+        self.worker.host.stop()?;
+        self.router1.advertise_source(OTHER_EGRESS)?;
+        let container = &self.worker.billing.container;
+        let shown = container.run(&["ip", "-4", "-brief", "address"])?;
+        let mut words = shown.stdout.split([' ', '/']);
+        let address = words
+            .find(|word| word.starts_with("10."))
+            .context("the container has no address")?;
+        // There is one set for each version of IP.
+        let lookups =
+            [0, 1].map(|set| format!("nft get element inet weave-routes clients-{set} '{{ {address} }}'"));
+        self.router1
+            .host
+            .sh(&lookups.join(" || "))
+            .context("the router would masquerade a selected container")?;
+        self.worker.host.launch(&self.launch)?;
+        self.connect(&self.worker.billing.both(), OTHER_EGRESS)?;
+        self.router1.advertise_egress()?;
+        self.connect(&self.worker.billing.both(), EGRESS).map(drop)
+    }
+
     fn loses_packets(&self) -> Result<()> {
         self.lan.set_port(&self.router1.host, &["down"])?;
         wait_code(&self.router1.host, "router_fault")?;
@@ -287,12 +316,16 @@ impl Site {
     }
 
     fn advertise_egress(&self) -> Result<()> {
+        self.advertise_source(EGRESS)
+    }
+
+    fn advertise_source(&self, source: Ipv4Addr) -> Result<()> {
         for (version, prefix) in PREFIXES {
             ctl(
                 &self.host,
                 &format!(
                     "route advertise {prefix} {SELECTOR} --source={}",
-                    version.of(EGRESS)
+                    version.of(source)
                 ),
             )?;
         }
