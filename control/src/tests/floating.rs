@@ -32,6 +32,7 @@ fn connected_hosts_have_one_holder_and_one_router_after_any_history() {
         }
         world.heal();
         world.run(3 * MINUTE);
+        renew_next_hops(&mut world);
 
         let holders = holders(&mut world);
         assert!(holders.len() <= 1, "{holders:?}");
@@ -281,6 +282,17 @@ fn a_removed_router_returns_without_its_former_next_hop() {
     assert_eq!(routers(&mut world), [2]);
     let seen = act(&mut world, 1, ControlPlane::floating);
     assert_eq!(seen.routes[0].listed.next_hop, spare);
+}
+
+/// Acts for the daemons: a host that has forgotten the absent routers may have released their next hop
+fn renew_next_hops(world: &mut World) {
+    for host in 0..HOSTS {
+        if act(world, host, ControlPlane::floating).lacks_next_hop {
+            let spare = Ipv4Addr::new(10, 32, 8, host.try_into().unwrap());
+            act(world, host, |plane, _now| plane.renew_next_hop(spare)).unwrap();
+        }
+    }
+    world.run(ms(10_000));
 }
 
 fn take_any_step(world: &mut World, rng: &mut StdRng) {
