@@ -60,7 +60,6 @@ pub mod run;
 pub mod scale;
 pub mod series;
 pub mod stress;
-mod summary;
 pub mod table;
 pub mod target;
 pub mod traffic;

@@ -6,7 +6,6 @@
 // This program prints its results.
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
-use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -104,7 +103,7 @@ enum Command {
     },
     /// Show the results of runs, and compare them with the targets
     Report {
-        /// Files written by --json
+        /// Files written by --json, or docs/benchmarks.json
         #[arg(required = true)]
         runs: Vec<PathBuf>,
         /// Write all results into this file
@@ -241,13 +240,19 @@ fn show(reports: &[Report], json: Option<&Path>, svg: Option<&Path>) -> Result<(
     write(svg, plot::throughput(reports))
 }
 
-fn read(runs: &[PathBuf]) -> Result<Vec<Report>> {
-    let read = |path: &PathBuf| {
-        let file = File::open(path).with_context(|| format!("cannot read {}", path.display()))?;
-        serde_json::from_reader(file)
-            .with_context(|| format!("{} is not a result of weave-bench", path.display()))
-    };
-    runs.iter().map(read).collect()
+/// Reads files that each have one run, or a list of runs
+fn read(files: &[PathBuf]) -> Result<Vec<Report>> {
+    let mut runs = Vec::new();
+    for path in files {
+        let text =
+            std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
+        let parsed = match text.trim_start().starts_with('[') {
+            true => serde_json::from_str(&text),
+            false => serde_json::from_str(&text).map(|run| vec![run]),
+        };
+        runs.extend(parsed.with_context(|| format!("{} is not a result of weave-bench", path.display()))?);
+    }
+    Ok(runs)
 }
 
 /// Writes a file, if the operator named one

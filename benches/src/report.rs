@@ -110,24 +110,24 @@ pub(crate) enum Part {
     Networks,
 }
 
-/// All parts with their headings, in the order of the text
-pub(crate) const PARTS: [(Part, &str); 16] = [
-    (Part::Traffic, "Traffic of applications"),
-    (Part::Paths, "Paths"),
-    (Part::Newcomers, "New containers"),
-    (Part::Flood, "Floods"),
-    (Part::Setups, "Flow setups"),
-    (Part::Idle, "Idle"),
-    (Part::Names, "DNS"),
-    (Part::Containers, "Docker"),
-    (Part::Failover, "Loss of a host"),
-    (Part::Moves, "Moves of addresses and routers"),
-    (Part::Stress, "Restarts and overload"),
-    (Part::Pods, "Kubernetes"),
-    (Part::Policies, "Network policies"),
-    (Part::Ipv6, "IPv6"),
-    (Part::Growth, "Hosts with many routes or containers"),
-    (Part::Networks, "Networks of many hosts"),
+/// All parts, in the order of the text
+const PARTS: [Part; 16] = [
+    Part::Traffic,
+    Part::Paths,
+    Part::Newcomers,
+    Part::Flood,
+    Part::Setups,
+    Part::Idle,
+    Part::Names,
+    Part::Containers,
+    Part::Failover,
+    Part::Moves,
+    Part::Stress,
+    Part::Pods,
+    Part::Policies,
+    Part::Ipv6,
+    Part::Growth,
+    Part::Networks,
 ];
 
 /// Results of one path
@@ -221,12 +221,12 @@ impl Report {
     pub(crate) fn parts(&self) -> impl Iterator<Item = (Part, String)> {
         PARTS
             .into_iter()
-            .filter_map(|(part, _heading)| Some((part, self.text(part)?)))
+            .filter_map(|part| Some((part, self.text(part)?)))
     }
 
-    /// Returns a part in Markdown, if it is measured
-    pub(crate) fn text(&self, part: Part) -> Option<String> {
-        let tables = match part {
+    /// Returns the tables of a part
+    pub(crate) fn tables(&self, part: Part) -> Vec<Table> {
+        let tables: Vec<Option<Table>> = match part {
             Part::Paths => {
                 let tables = TABLES.map(|(name, figures)| self.paths(name, figures));
                 tables.into_iter().chain([self.conditions()]).collect()
@@ -246,7 +246,7 @@ impl Report {
             Part::Failover => vec![failover::table(&self.failovers)],
             Part::Moves => vec![moves::table(&self.moves)],
             Part::Stress => vec![stress::table(&self.stress)],
-            Part::Pods => self.pods.as_ref()?.tables(),
+            Part::Pods => self.pods.as_ref().map(Pods::tables).unwrap_or_default(),
             Part::Policies => vec![
                 self.policy_costs.map(|it| it.table(self.has_open_vswitch)),
                 self.policies.as_ref().map(Policies::table),
@@ -258,7 +258,12 @@ impl Report {
             Part::Growth => vec![self.growth.as_ref().map(Growth::table)],
             Part::Networks => vec![self.networks.first().map(|_any| scale::table(&self.networks))],
         };
-        let mut blocks: Vec<String> = tables.iter().flatten().map(Table::to_string).collect();
+        tables.into_iter().flatten().collect()
+    }
+
+    /// Returns a part in Markdown, if it is measured
+    fn text(&self, part: Part) -> Option<String> {
+        let mut blocks: Vec<String> = self.tables(part).iter().map(Table::to_string).collect();
         if part == Part::Paths {
             let missing = |row: &Row| Some(format!("{}: {}\n", row.way.label(), row.missing.as_ref()?));
             blocks.extend(self.ways.iter().filter_map(missing));

@@ -72,6 +72,22 @@ impl Table {
         self.rows.push(cells.into_iter().collect());
     }
 
+    /// Returns the header with the first row of each of these labels; none if it has no such row
+    pub(crate) fn excerpt(&self, labels: &[&str]) -> Option<Self> {
+        let (header, body) = self.rows.split_first()?;
+        let find = |label: &&str| {
+            body.iter()
+                .find(|row| row.first().is_some_and(|cell| cell == label))
+        };
+        let rows = Vec::from_iter(
+            [header]
+                .into_iter()
+                .chain(labels.iter().filter_map(find))
+                .cloned(),
+        );
+        (rows.len() > 1).then_some(Self { rows })
+    }
+
     fn widths(&self) -> Vec<usize> {
         let columns = self.rows.first().map_or(0, Vec::len);
         let width = |column: usize| {

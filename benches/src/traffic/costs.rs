@@ -82,7 +82,8 @@ impl ShapeCosts {
         Some((self.ends.get(&Layout::Weaved)?.mean()? + self.daemons.mean()?) / self.reference()?)
     }
 
-    fn cell(&self, layout: Layout) -> Option<String> {
+    /// Returns the ratio of a layout as tables show it; none if the layout is not measured
+    pub(crate) fn cell(&self, layout: Layout) -> Option<String> {
         self.ends
             .contains_key(&layout)
             .then(|| control::shown(self.steady_ratio(layout)))

@@ -58,7 +58,7 @@ pub(crate) struct Args {
     /// The same as --traffic --kernel guest
     #[arg(long, group = "shapes", conflicts_with_all = ["quick", "kernel", "only", "measure", "with_boringtun", "scale", "svg"])]
     instructions: bool,
-    /// Measure only this shape of --traffic, such as pool; docs/benchmarks.md lists all; can be repeated
+    /// Measure only this shape of --traffic, such as pool; `weave-bench traffic --help` lists all; can be repeated
     #[arg(
         long,
         value_name = "SHAPE",

@@ -11,10 +11,11 @@ const POOL: &str = "pool-policies";
 const NEW_CONNECTIONS: &str = "new-policies";
 const POOL_WITHOUT_ACCELERATOR: &str = "off-pool-policies";
 
-/// Returns five sentences, without those whose figures are missing or withheld
-pub(crate) fn sentences(runs: &[Report]) -> Vec<String> {
+/// Returns six sentences, without those whose figures are missing or withheld
+pub(super) fn sentences(runs: &[Report]) -> Vec<String> {
     let sentence = |opening: &str, shape| Some(format!("{opening}\n{}.", comparison(runs, shape)?));
     let sentences = [
+        applications(runs),
         sentence(
             "Through a Service and under policies, a request on a pool of slow connections takes",
             POOL,
@@ -31,7 +32,7 @@ pub(crate) fn sentences(runs: &[Report]) -> Vec<String> {
 }
 
 /// Returns an SVG image of the same comparisons
-pub(crate) fn chart(runs: &[Report]) -> String {
+pub(super) fn chart(runs: &[Report]) -> String {
     let shapes = [(POOL, "a pool"), (NEW_CONNECTIONS, "new connections")];
     let kernel_paths = traffic_runs(runs).into_iter().flatten();
     let costs = kernel_paths.flat_map(|run| shapes.map(|(shape, label)| cost_panel(run, shape, label)));
@@ -39,7 +40,7 @@ pub(crate) fn chart(runs: &[Report]) -> String {
 }
 
 /// Returns the runs that have measured the shapes of traffic: with Open vSwitch, and with a bridge
-fn traffic_runs(runs: &[Report]) -> [Option<&Report>; 2] {
+pub(super) fn traffic_runs(runs: &[Report]) -> [Option<&Report>; 2] {
     [true, false].map(|has_open_vswitch| {
         runs.iter()
             .find(|run| run.has_open_vswitch == has_open_vswitch && !run.traffic.is_empty())
@@ -53,6 +54,17 @@ const fn unit_of_cost(run: &Report) -> &'static str {
     } else {
         "CPU time"
     }
+}
+
+fn applications(runs: &[Report]) -> Option<String> {
+    let [_open_vswitch, bridge] = traffic_runs(runs);
+    let ratio = |shape| bridge?.shape(shape)?.steady_ratio(Layout::Weaved);
+    Some(format!(
+        "With a bridge, through a Service and under policies, a request to Redis takes {:.2}× the CPU time that it \
+         takes with\nflannel's layout, and one to nginx {:.2}×.",
+        ratio("redis-policies")?,
+        ratio("nginx-policies")?
+    ))
 }
 
 fn comparison(runs: &[Report], shape: &str) -> Option<String> {

@@ -1,7 +1,9 @@
 //! The page of measured figures, `docs/benchmarks.md`, and the runs from which it is generated.
 
-use std::collections::BTreeSet;
-use std::fmt::Write as _;
+mod sections;
+mod summary;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
@@ -10,8 +12,8 @@ use jiff::Timestamp;
 use jiff::tz::Offset;
 use serde_json::Value;
 
-use crate::report::{PARTS, Part, Report};
-use crate::summary;
+use self::sections::SECTIONS;
+use crate::report::{Part, Report};
 use crate::table::Table;
 
 /// File with the runs, one in each line
@@ -20,19 +22,11 @@ const RUNS: &str = "benchmarks.json";
 const CHART: &str = "comparison.svg";
 
 const LEGEND: &str = "\
-The hosts are network namespaces on one machine, so the figures show the cost of software, without a network card or a
-wire. In the comparisons above, all hosts track connections, as they do with Docker or Kubernetes. *Flannel's layout*,
-in tables *routed VXLAN*, has the devices and routes that flannel creates. *Plain routing* has no tunnel, so it needs an
-underlay that routes the addresses of containers. The rivals have no policies. [Measuring](measuring.md) has the method
-and the limits of each measurement.
-
-In the first section, the cost of weaved includes what the traffic adds to the CPU time of its two *daemons*. What they
-take *at rest* has a column of its own, and *with that* is the total. *Past the switch* and *past VXLAN* are the shares
-of packets that [the accelerator](paths.md#the-accelerator) has led around these. Elsewhere, a cell shows the median,
-the lowest and the highest sample, and in bold the median ratio to the kernel's own VXLAN device on a bridge.
-A question mark replaces a ratio whose [control](measuring.md#controls) was off by more than 5 %.
-*Native* is the machine's own kernel. A *guest* has one CPU and slow system calls: compare its figures with each other,
-not with native ones. A guest with User Mode Linux (UML) also interprets BPF, so the accelerator saves nothing there.
+The hosts are network namespaces on one machine, so the figures show the cost of software, without a NIC or a wire.
+A cell has the median and, in parentheses, the lowest and the highest sample. A question mark replaces a ratio whose
+[control](measuring.md#controls) was off by more than 5 %. Each table names its back end and its [run](#runs). A *guest*
+has one CPU and slow system calls, so compare its figures only with each other. [Measuring](measuring.md) has the
+methods, and shows how to print the remaining results from [the samples](benchmarks.json).
 ";
 
 /// Adds runs of a command to those in the directory `docs`, and rewrites the page and its chart
@@ -110,48 +104,46 @@ fn files(runs: &[Report]) -> [(&'static str, String); 2] {
 }
 
 fn page(runs: &[Report]) -> String {
-    let sentences = summary::sentences(runs).join("\n");
+    let sentences = summary::sentences(runs);
+    let headlines = Vec::from_iter(sentences.iter().map(|sentence| sentence.replace('\n', "\n  ")));
     let mut page = format!(
-        "# Benchmarks\n\n{sentences}\n\n![weaved beside flannel, plain routing and wireguard-go]({CHART})\n\n\
-         Each section names the version that its figures describe.\nThis page is generated from [the samples]({RUNS}) of [its runs](#runs).\n\n\
-         {LEGEND}"
+        "# Benchmarks\n\n- {}\n\n![weaved beside flannel, plain routing and wireguard-go]({CHART})\n\n{}\n\n{LEGEND}",
+        headlines.join("\n- "),
+        subject(runs),
     );
-    for (part, heading) in PARTS {
-        let _infallible = writeln!(page, "\n## {heading}");
-        let before = page.len();
-        for (number, run) in (1..).zip(runs) {
-            let Some(text) = run.text(part) else { continue };
-            let backend = run.backend();
-            let weaved = run.machine.weaved();
-            let _infallible = write!(
-                page,
-                "\n{backend}, {}, {weaved}, run {number}",
-                run.machine.place()
-            );
-            if part == Part::Paths {
-                let _infallible = write!(page, ", rounds: {}", run.rounds);
-            }
-            let _infallible = write!(page, "\n\n{text}");
-        }
-        if page.len() == before {
-            page.push_str("\nNot measured.\n");
-        }
-    }
-    let versions: BTreeSet<&str> = runs
+    page.push_str(&sections::applications(runs));
+    page.push_str(&sections::paths(runs));
+    page.extend(SECTIONS.iter().map(|section| section.text(runs)));
+    let others: BTreeSet<&str> = runs
         .iter()
-        .flat_map(|run| run.machine.versions.values())
-        .map(String::as_str)
+        .flat_map(|run| &run.machine.versions)
+        .filter(|(program, _version)| *program != "weaved")
+        .map(|(_program, version)| version.as_str())
         .collect();
     format!(
         "{page}\n## Runs\n\n{}\nThe runs used these programs:\n\n- {}\n",
         conditions(runs),
-        Vec::from_iter(versions).join("\n- ")
+        Vec::from_iter(others).join("\n- ")
     )
+}
+
+/// Returns a sentence for each build of weaved that the runs have measured
+fn subject(runs: &[Report]) -> String {
+    let mut builds: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for (number, run) in (1_usize..).zip(runs) {
+        let build = format!("{} in the profile {}", run.machine.weaved(), run.machine.profile);
+        builds.entry(build).or_default().push(number.to_string());
+    }
+    let sentence = |(build, numbers): (&String, &Vec<String>)| match builds.len() {
+        1 => format!("All figures describe {build}."),
+        _ => format!("- Run {}: {build}.", numbers.join(", ")),
+    };
+    Vec::from_iter(builds.iter().map(sentence)).join("\n")
 }
 
 /// Returns a table with a row for each run
 fn conditions(runs: &[Report]) -> Table {
-    let mut table = Table::new(["run", "command", "day", "machine", "build profile"]);
+    let mut table = Table::new(["run", "command", "day", "machine"]);
     for (number, run) in (1..).zip(runs) {
         let machine = &run.machine;
         let time = Timestamp::from_second(machine.time.cast_signed()).unwrap_or_default();
@@ -160,7 +152,6 @@ fn conditions(runs: &[Report]) -> Table {
             format!("`{}`", run.command),
             Offset::UTC.to_datetime(time).date().to_string(),
             machine.to_string(),
-            machine.profile.clone(),
         ]);
     }
     table
@@ -238,11 +229,10 @@ mod tests {
             .insert("weaved".to_owned(), "weaved 8.0.0".to_owned());
         add(&mut runs, later);
         let page = page(&runs);
-        assert!(
-            page.contains("## Paths\n\nBridge, native, weaved 8.0.0,"),
-            "{page}"
-        );
-        assert!(page.contains("## DNS\n\nBridge, native, weaved 9.0.0 "), "{page}");
+        for expected in ["- Run 1: weaved 8.0.0 ", "- Run 2: weaved 9.0.0 "] {
+            assert!(page.contains(expected), "{page}");
+        }
+        assert!(subject(&runs[1..]).starts_with("All figures describe weaved 9.0.0 "));
     }
 
     #[test]
@@ -251,9 +241,18 @@ mod tests {
         for shape in crate::traffic::shape_names() {
             assert!(runs.iter().any(|run| run.shape(shape).is_some()), "{shape}");
         }
-        assert_eq!(summary::sentences(&runs).len(), 5);
+        assert_eq!(summary::sentences(&runs).len(), 6);
+        for section in &SECTIONS {
+            let text = section.text(&runs);
+            for label in section.rows {
+                assert!(
+                    text.contains(&format!("| {label} ")),
+                    "no run has the row {label:?}"
+                );
+            }
+        }
         let page = page(&runs);
-        for unwanted in ["Not measured", "≤", "≥", "release before"] {
+        for unwanted in ["missing", "≤", "≥", "release before"] {
             assert!(!page.contains(unwanted), "the page has {unwanted:?}");
         }
     }
