@@ -49,6 +49,8 @@ pub(crate) fn provide(names: &[String], suite: Suite) -> Result<()> {
         .any(|name| name.contains("upgrade") && !UPGRADES_FROM_LATEST.contains(&name.as_str()));
     if has_earlier_upgrade || has(&["address-cures-of-a-split"]) {
         previous::programs(releases::ALL)?;
+    } else if has(&["kubernetes-ipv6-prefix"]) {
+        previous::programs(&[releases::V0_4_0])?;
     } else if has(&UPGRADES_FROM_LATEST) {
         previous::latest_daemon()?;
     }
