@@ -236,6 +236,7 @@ const NEWEST_DOCKER: &[Scenario] = &[
     docker::reached::SCENARIO,
     crate::policies::whole::SCENARIO,
     docker::subnets::SCENARIO,
+    docker::guide::SCENARIO,
     docker::layout::SCENARIO,
     docker::network_rules::SCENARIO,
     docker::router::SCENARIO,

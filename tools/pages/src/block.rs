@@ -109,9 +109,19 @@ impl Block {
     ///
     /// If the info string is invalid.
     pub fn steps(&self) -> Result<Vec<Step>, InfoError> {
-        let Execution::Run(place) = self.execution.clone()? else {
-            return Ok(Vec::new());
-        };
+        Ok(match self.execution.clone()? {
+            Execution::Run(place) => self.scripts(place),
+            Execution::Text | Execution::Scenario(_) | Execution::Skip(_) => Vec::new(),
+        })
+    }
+
+    /// Returns the scripts of a block that names this scenario
+    pub fn steps_of(&self, scenario: &str) -> Option<Vec<Step>> {
+        let is_named = matches!(&self.execution, Ok(Execution::Scenario(name)) if name == scenario);
+        is_named.then(|| self.scripts(Place::Host1))
+    }
+
+    fn scripts(&self, place: Place) -> Vec<Step> {
         let mut steps = if self.language == TRANSCRIPT {
             transcript::steps(self.line + 1, &self.text)
         } else {
@@ -120,7 +130,7 @@ impl Block {
         if let Some(last) = steps.last_mut() {
             last.status = self.status;
         }
-        Ok(steps)
+        steps
     }
 
     /// Returns a line with a prompt that no test runs, although the block gives no reason for that

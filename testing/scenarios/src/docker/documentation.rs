@@ -63,17 +63,23 @@ pub(super) fn boot(hosts: &[Host; 2]) -> Result<Vec<Machine>> {
     let names = format!("{} host1\n{} host2\n", hosts[0].address()?, hosts[1].address()?);
     let mut machines = Vec::new();
     for host in hosts {
-        let machine = Machine::boot(host)?;
+        let machine = boot_host(host)?;
         fs::write(Machine::disk(host, "etc/hosts"), &names)?;
-        install_docker(host, &machine)?;
-        machine.output(&["hostname", host.name()])?;
-        // The only other directory to which the commands write
-        machine.output(&["mount", "-t", "tmpfs", "memory", "/root"])?;
-        machine.output(&["systemctl", "start", "docker"])?;
         import_image(host, &machine)?;
         machines.push(machine);
     }
     Ok(machines)
+}
+
+/// Boots one of these hosts and starts its Docker, for the first time or again
+pub(super) fn boot_host(host: &Host) -> Result<Machine> {
+    let machine = Machine::boot(host)?;
+    install_docker(host, &machine)?;
+    machine.output(&["hostname", host.name()])?;
+    // The only other directory to which the commands write
+    machine.output(&["mount", "-t", "tmpfs", "memory", "/root"])?;
+    machine.output(&["systemctl", "start", "docker"])?;
+    Ok(machine)
 }
 
 /// Returns the commands of a page that run
@@ -124,7 +130,7 @@ pub(super) fn run_steps(machines: &[Machine], steps: &[Step]) -> Result<()> {
 }
 
 /// Hosts on which the page left weaved running are connected
-fn connected(machines: &[Machine]) -> Result<()> {
+pub(super) fn connected(machines: &[Machine]) -> Result<()> {
     for machine in machines {
         if !machine.run(&["weavectl", "status"])?.status.success() {
             return Ok(());
@@ -139,7 +145,8 @@ fn connected(machines: &[Machine]) -> Result<()> {
     Ok(())
 }
 
-fn run_step(machine: &Machine, step: &Step) -> Result<()> {
+/// Runs a step on this host, in the shell of its page
+pub(super) fn run_step(machine: &Machine, step: &Step) -> Result<()> {
     let script = SHELL.replace("$commands", &step.script);
     let finished = machine.run(&["sh", "-c", &script])?;
     let transcript = format!(

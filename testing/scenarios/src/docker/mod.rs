@@ -19,6 +19,7 @@ pub(crate) mod fifty_containers;
 pub(crate) mod first_steps;
 pub(crate) mod flags;
 pub(crate) mod forgotten;
+pub(crate) mod guide;
 pub(crate) mod image;
 pub(crate) mod ipv6;
 pub(crate) mod joint_upgrade;
