@@ -73,7 +73,8 @@ pub(crate) fn reset(args: &ResetArgs, daemon: &Daemon) -> Result<()> {
                     if let Some(warning) = &warning {
                         print::warning(warning);
                     }
-                    return launch::forget(daemon.socket());
+                    launch::forget(daemon.socket())?;
+                    return check_reset(daemon);
                 }
                 // A killed weaved takes a moment to end.
                 Err(error) if error.is_not_running() => {}
@@ -89,6 +90,14 @@ pub(crate) fn reset(args: &ResetArgs, daemon: &Daemon) -> Result<()> {
     // First disable the unit, so that systemd does not restart weaved meanwhile.
     launch::forget(daemon.socket())?;
     clean_up(args, datapath, daemon)
+}
+
+/// Fails if the weaved that has just ended could not remove everything
+fn check_reset(daemon: &Daemon) -> Result<()> {
+    match std::fs::read_to_string(daemon.socket().with_added_extension(options::RESET_FAILURE)) {
+        Ok(cause) => bail!("{cause}; afterward, run weavectl reset --force"),
+        Err(_no_failure) => Ok(()),
+    }
 }
 
 /// Returns true if a weaved has run on this host since the last reset, with the configured or default names

@@ -99,7 +99,11 @@ async fn run(args: WeavedArgs) -> anyhow::Result<()> {
     })
     .await;
     if shutdown.ending() == Ending::Reset {
-        reset::reset(&args).await?;
+        // Like the rest of the daemon, they must let go of the state and of the locked nftables tables.
+        drop((control, routers));
+        reset::reset(&args)
+            .await
+            .inspect_err(|error| reset::report_failure(&args, error))?;
     }
     log::info!("stopped");
     Ok(())

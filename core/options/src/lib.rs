@@ -63,7 +63,9 @@ pub use peers::{IncompleteAddress, check_peers, peer_list};
 pub use period::{Period, PeriodError};
 pub use shell::quoted;
 pub use socket::SocketOption;
-pub use startup::{KEPT_FLAGS, KEPT_PASSWORD, LAUNCH_RECORD, OtherPasswords, Sources, Startup, variables};
+pub use startup::{
+    KEPT_FLAGS, KEPT_PASSWORD, LAUNCH_RECORD, OtherPasswords, RESET_FAILURE, Sources, Startup, variables,
+};
 pub use subnets::Subnets;
 pub use text::decode;
 pub use to_args::{PEERS, ToArgsError, Values, to_args, values};

@@ -22,6 +22,8 @@ pub const KEPT_FLAGS: &str = "WEAVE_KEPT_FLAGS";
 pub const KEPT_PASSWORD: &str = "WEAVE_KEPT_PASSWORD";
 /// Name of the record in the state directory that a launch without systemd leaves for the next one
 pub const LAUNCH_RECORD: &str = "launch.env";
+/// Extension of the file beside the socket in which weaved leaves the cause of a failed reset
+pub const RESET_FAILURE: &str = "reset-failure";
 
 /// Settings that a reset needs; an error in another one must not prevent it
 const FOR_RESET: [&str; 6] = [

@@ -56,6 +56,7 @@ pub(crate) async fn reset(args: &WeavedArgs) -> anyhow::Result<()> {
         state_dir.join(options::DOCKER_ADDRESSES),
         state_dir.join(options::DOCKER_RECORDS),
         socket.to_owned(),
+        socket.with_added_extension(options::RESET_FAILURE),
     ];
     for path in directory
         .files()
@@ -79,4 +80,13 @@ pub(crate) async fn reset(args: &WeavedArgs) -> anyhow::Result<()> {
         log::error!("{error:#}");
     }
     Err(first).context("reset is incomplete")
+}
+
+/// Leaves the cause of a failure for the weavectl that has requested the reset, and sees only the end of this process
+pub(crate) fn report_failure(args: &WeavedArgs, error: &anyhow::Error) {
+    let path = args.socket.socket.with_added_extension(options::RESET_FAILURE);
+    let directory = path.parent().map_or(Ok(()), fs::create_dir_all);
+    if let Err(error) = directory.and_then(|()| fs::write(&path, format!("{error:#}"))) {
+        log::error!("cannot write {}: {error}", path.display());
+    }
 }

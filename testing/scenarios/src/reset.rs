@@ -11,9 +11,13 @@ use lab::namespace::Namespace;
 use lab::requirement::Kernel;
 use lab::site::{Site, launch_and_attach, on_one_network, ping_all_pairs};
 use lab::topology::{Container, ETHERNET, Lab};
-use lab::wait::promised;
+use lab::wait::{PATIENCE, promised, wait_until};
 use lab::weave::{Launch, usual_path};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use serde_json::json;
 
+use crate::policies;
 use crate::scenario::{Scenario, Timed};
 
 pub(crate) const SCENARIO: Scenario = Scenario::new("reset", "reset removes everything", act)
@@ -26,6 +30,10 @@ fn act(lab: &mut Lab) -> Result<()> {
     let path = usual_path();
     launch_and_attach(&sites, &Launch::plain(), path)?;
     ping_all_pairs(&sites)?;
+    // Its tables have locked copies while weaved runs.
+    let allow_all = json!({"podSelector": {}, "ingress": [{}]});
+    policies::apply(&sites[0].host, &[policies::policy("all", allow_all)])?;
+    fs::remove_file(sites[0].host.files().join("policies.yaml"))?;
 
     let [site1, site2, site3] = &sites;
     // A held address must not delay a reset.
@@ -56,11 +64,42 @@ fn act(lab: &mut Lab) -> Result<()> {
     site1.host.ctl(&["reset", "--force", "--state-dir", &state])?;
     ensure_equal(site1, &before[0], "after a forced reset")?;
 
-    for (site, before) in sites.iter().zip(&before).skip(1) {
-        site.host.ctl(&["reset"])?;
-        ensure_equal(site, before, "after a reset")?;
+    site2.host.ctl(&["reset"])?;
+    ensure_equal(site2, &before[1], "after a reset")?;
+    reset_beside_a_locked_table(site3)?;
+    ensure_equal(site3, &before[2], "after the remedy for a failed reset")
+}
+
+/// A reset that cannot remove everything says so, and its remedy works
+fn reset_beside_a_locked_table(site: &Site) -> Result<()> {
+    let namespace = site.host.namespace();
+    let lock =
+        "{ echo 'add table inet weave-trace { flags owner; }'; exec sleep infinity; } | nft --interactive";
+    let is_locked = || {
+        Ok(namespace
+            .output(&["nft", "list", "tables"])?
+            .contains("weave-trace"))
+    };
+    let _owner = namespace.start(&["sh", "-c", lock])?;
+    wait_until("the table is locked", PATIENCE, is_locked)?;
+    let refusal = site.host.weavectl(&["reset"])?.refused()?;
+    ensure!(
+        refusal.contains("locked the table") && refusal.contains("weavectl reset --force"),
+        "{refusal}"
+    );
+    for process in namespace.processes()? {
+        if process.name == "sleep" {
+            // nft ends with its input.
+            kill(Pid::from_raw(process.pid), Signal::SIGTERM)?;
+        }
     }
-    Ok(())
+    wait_until("the lock has ended", PATIENCE, || {
+        Ok(namespace.processes()?.is_empty())
+    })?;
+    let state = site.host.state_dir();
+    site.host
+        .ctl(&["reset", "--force", "--state-dir", &state.to_string_lossy()])
+        .map(drop)
 }
 
 /// Resources of a host

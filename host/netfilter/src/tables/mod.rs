@@ -291,7 +291,16 @@ pub(crate) async fn remove(device: &IfName) -> Result<(), TableError> {
         .into_iter()
         .filter(|purpose| *purpose != Purpose::Groups)
     {
-        removed = removed.and(write(&purpose.place(device), &mut None, &mut None, None).await);
+        removed = removed.and(remove_table(&purpose.place(device)).await);
     }
     removed
+}
+
+/// Leaves a locked copy alone: this process may still hold it, and it ends with its owner anyway
+async fn remove_table(place: &Place) -> Result<(), TableError> {
+    match place.outline(None) {
+        Ok(Some(_outline)) => Owner::unlocked()?.remove(place).await,
+        // A kernel without nftables has no table.
+        Ok(None) | Err(_) => Ok(()),
+    }
 }
