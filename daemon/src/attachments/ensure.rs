@@ -37,6 +37,8 @@ pub(super) enum Purpose<'a> {
     Repair {
         history: History<'a>,
         repairs: &'a Repairs,
+        /// This run has not checked the interface before
+        is_first: bool,
     },
 }
 
@@ -194,14 +196,22 @@ impl Attachments {
                 .any(|it| matches!(it, Warning::NoRoute(it) if *it == route))
         };
         record.routes.retain(|route| !is_missing(kernel_route(route)));
-        let Purpose::Repair { repairs, .. } = purpose else {
+        let Purpose::Repair {
+            repairs, is_first, ..
+        } = purpose
+        else {
             for warning in &attached.warnings {
                 log::warn!("container {}: {warning}", record.id);
             }
             return self.add_port(record, Change::Applied(attached)).await;
         };
-        // The steps after the creation of an interface are no faults of their own.
-        let is_fault = |step: &&Step| !attached.created || matches!(step, Step::CreatePair);
+        // An earlier run may have had another MTU, as before a password was set.
+        let has_earlier_mtu = is_first && host.as_ref().is_some_and(|host| host.mtu != u32::from(inner.mtu));
+        let is_fault = |step: &&Step| {
+            let follows_settings = has_earlier_mtu && matches!(step, Step::SetMtu(_) | Step::SetHostMtu(_));
+            // The steps after the creation of an interface are no faults of their own.
+            !follows_settings && (!attached.created || matches!(step, Step::CreatePair))
+        };
         for (kind, found) in plan.steps().iter().filter(is_fault).filter_map(repair_of) {
             let subject = self.records().with_names(&format!("container {}", record.id));
             repairs.done(kind, subject, found);

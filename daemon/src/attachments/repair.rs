@@ -203,7 +203,11 @@ impl Attachments {
             addresses: &removable,
             handed_over: &before.handed_over,
         };
-        let purpose = Purpose::Repair { history, repairs };
+        let purpose = Purpose::Repair {
+            history,
+            repairs,
+            is_first: earlier_losses.is_none(),
+        };
         // The container may have turned IPv6 on again.
         let mut wanted = before.clone();
         wanted.derive_ipv6(before.ipv6_prefix);

@@ -245,6 +245,11 @@ fn pod_gives_its_address_away(lab: &mut Lab, host: &Host) -> Result<()> {
     wait_until("the pod has the new MTU", PATIENCE, || {
         Ok(inside.ip(&["link"])?.contains("mtu 1300"))
     })?;
+    let repairs = host.status()?.repairs;
+    ensure!(
+        repairs.get(&RepairKind::Port).is_none_or(|count| *count == 0),
+        "the new setting counts as a fault: {repairs:?}"
+    );
     let addresses = inside.ip(&["-o", "address", "show", "scope", "global"])?;
     ensure!(addresses.trim().is_empty(), "the pod's kernel has {addresses}");
     let address = crate::cni::address_of(&result)?;
