@@ -5,9 +5,9 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 use api::{ApiError, ErrorKind, TraceEnd, TraceRequest, ipv4_networks};
 use futures_util::StreamExt as _;
+use futures_util::future::join_all;
 use futures_util::stream;
 use ipnetwork::{IpNetwork, Ipv4Network};
-use model::PeerName;
 use serde::{Deserialize, Serialize};
 
 use super::{Query, Tracer};
@@ -25,6 +25,9 @@ pub(super) struct Found {
     pub(super) addresses: Vec<IpNetwork>,
     /// The address was part of the search
     is_address_given: bool,
+    /// It has several DNS names, so the one that was searched may be an alias that others share
+    #[serde(default)]
+    has_aliases: bool,
 }
 
 impl Found {
@@ -71,7 +74,11 @@ impl Tracer {
         let pairs = senders
             .iter()
             .flat_map(|from| receivers.iter().map(move |to| (from, to)));
-        let best = pairs.min_by_key(|(from, to)| (!from.has_route_to(to), !to.has_route_to(from)));
+        // Among equal pairs the first one wins, which prefers the containers of this host.
+        let best = pairs.min_by_key(|(from, to)| {
+            let aliases = u8::from(from.has_aliases) + u8::from(to.has_aliases);
+            (!from.has_route_to(to), !to.has_route_to(from), aliases)
+        });
         best.map(|(from, to)| (from.clone(), to.clone()))
             .ok_or_else(none_found)
     }
@@ -84,41 +91,43 @@ impl Tracer {
             .ok_or_else(none_found)
     }
 
-    /// Returns the interfaces with this id, name or address, of the first host that has any
+    /// Returns the interfaces with this id, name or address, beginning with those of this host
     async fn find_all(&self, text: &str) -> Result<Vec<Found>, ApiError> {
-        let here = self.locate(text).await?;
-        if !here.is_empty() {
-            return Ok(here);
-        }
-        // The names of all hosts are known here; only containers without one need a question to all.
+        let ask = |peer| async move {
+            let query = Query::Locate {
+                text: text.to_owned(),
+            };
+            (peer, self.ask::<Vec<Found>>(peer, &query).await)
+        };
+        let mut all = self.locate(text).await?;
+        let mut silent = BTreeSet::new();
+
+        // The names of all hosts are known here. A name may stand for other containers in other networks.
         let own = self.parts.host.directory().await?.own().name;
         let names = self.parts.host.names().await?.unwrap_or_default();
         let named = names.iter().filter(|entry| self.is_same_name(&entry.name, text));
-        let named: BTreeSet<PeerName> = named
-            .map(|entry| entry.peer.name)
-            .filter(|name| *name != own)
-            .collect();
+        let named = named.map(|entry| entry.peer.name).filter(|name| *name != own);
+        let named = BTreeSet::from_iter(BTreeSet::from_iter(named).into_iter().take(AT_ONCE));
+        for (peer, found) in join_all(named.iter().copied().map(ask)).await {
+            match found {
+                Ok(found) => all.extend(found),
+                Err(_no_answer) => silent.extend([peer]),
+            }
+        }
+        if !all.is_empty() {
+            return Ok(all);
+        }
+
+        // Only a container without a name needs a question to all.
         let peers = self.parts.host.peers().await?;
         let others = peers.iter().map(|peer| peer.name);
-        let others: BTreeSet<PeerName> = others
-            .filter(|name| *name != own && !named.contains(name))
-            .collect();
-        let mut silent = BTreeSet::new();
-        for peers in [named, others] {
-            let answers = stream::iter(peers).map(|peer| async move {
-                let query = Query::Locate {
-                    text: text.to_owned(),
-                };
-                (peer, self.ask::<Vec<Found>>(peer, &query).await)
-            });
-            let mut answers = std::pin::pin!(answers.buffer_unordered(AT_ONCE));
-            while let Some((peer, found)) = answers.next().await {
-                if found.is_err() {
-                    silent.insert(peer);
-                }
-                if let Some(found) = found.ok().filter(|found| !found.is_empty()) {
-                    return Ok(found);
-                }
+        let others = BTreeSet::from_iter(others.filter(|name| *name != own && !named.contains(name)));
+        let mut answers = std::pin::pin!(stream::iter(others).map(ask).buffer_unordered(AT_ONCE));
+        while let Some((peer, found)) = answers.next().await {
+            match found {
+                Ok(found) if found.is_empty() => {}
+                Ok(found) => return Ok(found),
+                Err(_no_answer) => silent.extend([peer]),
             }
         }
         let owners = self.parts.host.ipam_status().await.map(|ipam| ipam.owners);
@@ -166,6 +175,7 @@ impl Tracer {
                 || container.names.iter().any(|name| self.is_same_name(name, text));
             let first = networks.first().filter(|_| is_found)?.ip();
             Some(Found {
+                has_aliases: container.names.len() > 1,
                 end: TraceEnd {
                     peer: own.clone(),
                     name: container.names.into_iter().next().or(container.pod),

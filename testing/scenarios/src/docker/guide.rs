@@ -71,7 +71,27 @@ fn act(lab: &mut Lab) -> Result<()> {
     })?;
     connected(&machines)?;
     run_steps(&machines, bring_back)?;
-    expect_database(&machines[0], &machines[1])
+    expect_database(&machines[0], &machines[1])?;
+    why_prefers_names_to_aliases(&machines)
+}
+
+/// The guide to policies goes on with containers that have the names of the project's services
+fn why_prefers_names_to_aliases(machines: &[Machine]) -> Result<()> {
+    let run =
+        |machine: &Machine, name| machine.sh(&format!("weavectl run --detach --name {name} busybox top"));
+    let expected = [
+        ("from", run(&machines[1], "web")?),
+        ("to", run(&machines[0], "db")?),
+    ];
+    for machine in machines {
+        wait_until("why chooses the containers of these names", PATIENCE, || {
+            let trace: serde_json::Value = serde_json::from_str(&machine.sh("weavectl why web db -o json")?)?;
+            Ok(expected
+                .iter()
+                .all(|(end, id)| trace[end]["container"] == id.trim()))
+        })?;
+    }
+    Ok(())
 }
 
 /// Puts Compose and the project's file into the home directory, which is in memory
