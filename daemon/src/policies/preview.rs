@@ -138,6 +138,7 @@ impl Policies {
             ..InForce::default()
         });
         let mut ending = BTreeMap::new();
+        let mut listed = BTreeSet::new();
         for (host, inventory) in &inventories {
             let addresses = inventory
                 .report
@@ -148,7 +149,8 @@ impl Policies {
             for workload in workloads.filter(|it| it.origin == api::PolicyOrigin::Network) {
                 let directions =
                     [Direction::Ingress, Direction::Egress].map(|it| applied.isolates(workload, it));
-                if directions.contains(&true) {
+                // A container has a workload in each of its networks.
+                if directions.contains(&true) && listed.insert((*host, workload.name.clone(), directions)) {
                     let name = workload.name.clone();
                     preview
                         .isolated
