@@ -277,6 +277,11 @@ impl ControlPlane {
         self.mesh.dialed(dial, result, now)
     }
 
+    /// Handles a [`Command::Dial`] to which the other host's TCP stack has not replied, not even with a refusal
+    pub fn dial_unanswered(&mut self, dial: DialId, error: String, now: Instant) {
+        self.mesh.dial_unanswered(dial, error, now);
+    }
+
     /// Handles an incoming connection
     pub fn accepted(
         &mut self,

@@ -60,6 +60,11 @@ impl RefusedHosts {
         before.is_none_or(|before| before.reject != reject) && self.lines.take(LINES, now)
     }
 
+    /// Forgets the refusal of a host that has connected since
+    pub(crate) fn forget(&mut self, remote: SocketAddr) {
+        self.latest.remove(&Source::from(remote.ip()));
+    }
+
     /// Returns the recent refusals
     pub(crate) fn iter(&self, now: Instant) -> impl Iterator<Item = &RefusedHost> {
         self.latest
@@ -91,6 +96,8 @@ mod tests {
         assert!(refused_hosts.note(remote(2), Reject::PasswordWrong, now));
         assert_eq!(refused_hosts.iter(now).count(), 2);
         assert_eq!(refused_hosts.iter(now + SHOWN).count(), 0);
+        refused_hosts.forget(remote(1));
+        assert_eq!(refused_hosts.iter(now).count(), 1);
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Problems with reaching peers.
 
+use std::collections::BTreeSet;
 use std::time::Instant;
 
 use api::{CodedProblem, Connection, ConnectionState, IpamStatus, PathReason, catalog};
@@ -22,6 +23,7 @@ pub(super) fn problems(plane: &ControlPlane, ipam: Option<&IpamStatus>, now: Ins
         problems.extend(connections.iter().find_map(without_tunnel));
     }
     problems.extend(connections.iter().filter_map(lossy));
+    problems.extend(connections.iter().filter_map(blocked));
     if plane.is_duplicate {
         problems.push(catalog::DUPLICATE_PEER_NAME.problem("duplicate peer name", DUPLICATE));
     } else {
@@ -54,6 +56,20 @@ fn lossy(connection: &Connection) -> Option<CodedProblem> {
         )))
 }
 
+/// Returns the problem of a neighbor whose kernel forwards, while nothing answers at its TCP port
+fn blocked(connection: &Connection) -> Option<CodedProblem> {
+    let peer = connection.peer.as_ref()?;
+    let error = connection.error.as_ref()?;
+    // A peer that has dialed this host may never have been reachable itself, as behind NAT.
+    (connection.state == ConnectionState::Reconnecting && connection.outbound).then(|| {
+        let message = format!(
+            "{error}; its containers stay reachable only for a few minutes, and new ones are unknown here: open that \
+             port in the firewalls between both hosts"
+        );
+        catalog::CONTROL_PORT.problem(peer.to_string(), message)
+    })
+}
+
 /// Returns the problem if this host cannot make the tunnel of a connection
 fn without_tunnel(connection: &Connection) -> Option<CodedProblem> {
     let remedies = [
@@ -79,8 +95,18 @@ fn alone(connections: &[Connection]) -> Option<CodedProblem> {
         .filter(|connection| has_failed(connection.state))
         .collect();
     let first = failed.first().filter(|_| failed.len() == connections.len())?;
+    // A peer may be a target both by its name and by its address.
+    let known = BTreeSet::from_iter(
+        failed
+            .iter()
+            .filter_map(|connection| Some(connection.peer.as_ref()?.name)),
+    );
+    let unknown = failed
+        .iter()
+        .filter(|connection| connection.peer.is_none())
+        .count();
     Some(catalog::PEERS.problem(
-        format!("0 of {} peers connected", failed.len()),
+        format!("0 of {} peers connected", known.len() + unknown),
         format!(
             "{}: {}; 'weavectl forget' drops a target that is gone for good",
             first.address,

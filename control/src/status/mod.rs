@@ -192,6 +192,9 @@ fn connection(
     if let (ConnectionState::Connecting, Some(failure)) = (state, failure) {
         (state, error) = (ConnectionState::Retrying, Some(failure.to_string()));
     }
+    if let (ConnectionState::Reconnecting, Some(peer)) = (state, status.peer) {
+        error = plane.mesh.blocked_dial(peer).map(str::to_owned);
+    }
     let neighbor = status.peer.filter(|_| state.is_neighbor());
     let view = neighbor.and_then(|peer| plane.neighbors.view(peer));
     Connection {

@@ -117,6 +117,9 @@ catalog! {
     PEERS = "peers", Error, Peers, probe: false, "troubleshooting.md",
         "No peer is connected.",
         "Run `weavectl check` on both sides; `weavectl forget` drops a target that is gone.";
+    CONTROL_PORT = "control_port", Error, Peers, probe: false, "troubleshooting.md",
+        "The kernel of a neighbor forwards traffic, but connections to its TCP port get no reply.",
+        "Open TCP 6783 in the firewalls between both hosts.";
     DUPLICATE_PEER_NAME = "duplicate_peer_name", Error, Peers, probe: false, "backup.md",
         "Another host runs under the peer name of this one.",
         "Run `weavectl reset --force` on the copy, and launch it again.";

@@ -45,6 +45,9 @@ fn connection(facts: &Facts, connection: &Connection) -> Vec<Check> {
         ConnectionState::Connecting => return Vec::new(),
         ConnectionState::Failed if connection.is_to_itself() => vec![Check::skipped("tcp", error)],
         ConnectionState::Retrying | ConnectionState::Failed => vec![Check::failed("tcp", error)],
+        ConnectionState::Reconnecting if connection.error.is_some() => {
+            vec![Check::warning("tcp", format!("the connection was lost; {error}"))]
+        }
         ConnectionState::Reconnecting => {
             vec![Check::warning(
                 "tcp",

@@ -141,7 +141,8 @@ fn reason(connection: &Connection) -> String {
             "the link loses most packets, but the peer is still heard".to_owned()
         }
         (ConnectionState::Reconnecting, None) => {
-            "weaved is not running there; its kernel keeps forwarding".to_owned()
+            let cause = error.as_deref().unwrap_or("weaved is not running there");
+            format!("{cause}; its kernel keeps forwarding")
         }
         (ConnectionState::Pending | ConnectionState::Established, _) => {
             let reason = connection.reason.as_deref().map(clean).or(error);

@@ -214,10 +214,10 @@ impl Control {
         self.carry_out(now);
     }
 
-    fn dialed(&mut self, dial: DialId, result: Result<TcpStream, String>, now: Instant) {
+    fn dialed(&mut self, dial: DialId, result: Result<TcpStream, dial::DialError>, now: Instant) {
         let connected = result.and_then(|stream| match addresses(&stream) {
             Ok(addresses) => Ok((stream, addresses)),
-            Err(error) => Err(error.to_string()),
+            Err(error) => Err(error.to_string().into()),
         });
         match connected {
             Ok((stream, addresses @ (_local, remote))) => {
@@ -225,8 +225,9 @@ impl Control {
                     self.connections.adopt_dialed(conn, stream, remote);
                 }
             }
+            Err(error) if error.is_unanswered => self.plane.dial_unanswered(dial, error.message, now),
             Err(error) => {
-                let _no_connection = self.plane.dialed(dial, Err(error), now);
+                let _no_connection = self.plane.dialed(dial, Err(error.message), now);
             }
         }
     }

@@ -43,12 +43,30 @@ impl ShortLived {
     }
 }
 
-/// Connects to `target` from the host that listens on `own`; returns an error message for operators
+/// A failed dial
+#[derive(Debug)]
+pub(crate) struct DialError {
+    /// Cause, for operators
+    pub(crate) message: String,
+    /// The other host's TCP stack has not replied, not even with a refusal
+    pub(crate) is_unanswered: bool,
+}
+
+impl From<String> for DialError {
+    fn from(message: String) -> Self {
+        Self {
+            message,
+            is_unanswered: false,
+        }
+    }
+}
+
+/// Connects to `target` from the host that listens on `own`
 pub(crate) async fn dial(
     target: Target,
     own: SocketAddr,
     short_lived: ShortLived,
-) -> Result<TcpStream, String> {
+) -> Result<TcpStream, DialError> {
     if let Some(address) = target.address(own.port()) {
         return connect(address, own.ip()).await;
     }
@@ -63,15 +81,20 @@ pub(crate) async fn dial(
         match tokio::time::timeout(HEAD_START, attempts.next()).await {
             Ok(Some(Ok(stream))) => return Ok(stream),
             Ok(Some(Err(error))) => errors.push(error),
-            Ok(None) if errors.is_empty() => return Err(format!("{} has no address", target.host)),
+            Ok(None) if errors.is_empty() => return Err(format!("{} has no address", target.host).into()),
             Ok(None) => break,
             Err(_no_reply_yet) => {}
         }
     }
+    let is_unanswered = errors.iter().all(|error| error.is_unanswered);
+    let mut messages = Vec::from_iter(errors.into_iter().map(|error| error.message));
     // The log repeats a message only if it has changed.
-    errors.sort();
-    errors.truncate(MAX_REPORTED);
-    Err(errors.join("; "))
+    messages.sort();
+    messages.truncate(MAX_REPORTED);
+    Err(DialError {
+        message: messages.join("; "),
+        is_unanswered,
+    })
 }
 
 /// Returns the addresses of a name in the order of their attempts
@@ -113,7 +136,7 @@ pub(crate) fn limit_segments(socket: &TcpSocket) {
     let _best_effort = socket2::SockRef::from(socket).set_tcp_mss(576 - IPV6_AND_TCP_HEADERS);
 }
 
-async fn connect(address: SocketAddr, from: IpAddr) -> Result<TcpStream, String> {
+async fn connect(address: SocketAddr, from: IpAddr) -> Result<TcpStream, DialError> {
     let connect = async {
         let socket = if address.is_ipv4() {
             TcpSocket::new_v4()
@@ -126,21 +149,26 @@ async fn connect(address: SocketAddr, from: IpAddr) -> Result<TcpStream, String>
         }
         socket.connect(address).await
     };
-    match tokio::time::timeout(DIAL_TIMEOUT, connect).await {
-        Ok(result) => result.map_err(|error: io::Error| {
-            let cause = if error.kind() == io::ErrorKind::ConnectionRefused {
-                "connection refused (is weaved running there?)".to_owned()
-            } else {
-                error.to_string()
-            };
-            format!("cannot connect to {address}: {cause}")
-        }),
-        Err(_elapsed) => Err(format!(
-            "cannot connect to {address}: no reply within {} s (is TCP port {} open there?)",
-            DIAL_TIMEOUT.as_secs(),
-            address.port()
-        )),
-    }
+    let (cause, is_unanswered) = match tokio::time::timeout(DIAL_TIMEOUT, connect).await {
+        Ok(Ok(stream)) => return Ok(stream),
+        Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => {
+            ("connection refused (is weaved running there?)".to_owned(), false)
+        }
+        // firewalld rejects a closed port with an ICMP error that the kernel reports in this way.
+        Ok(Err(error)) => (error.to_string(), error.kind() == io::ErrorKind::HostUnreachable),
+        Err(_elapsed) => {
+            let seconds = DIAL_TIMEOUT.as_secs();
+            let port = address.port();
+            (
+                format!("no reply within {seconds} s (is TCP port {port} open there?)"),
+                true,
+            )
+        }
+    };
+    Err(DialError {
+        message: format!("cannot connect to {address}: {cause}"),
+        is_unanswered,
+    })
 }
 
 #[cfg(test)]
@@ -164,7 +192,8 @@ mod tests {
             own.parse().unwrap(),
             short_lived.clone(),
         )
-        .await?;
+        .await
+        .map_err(|error| error.message)?;
         Ok(stream.peer_addr().unwrap().to_string())
     }
 

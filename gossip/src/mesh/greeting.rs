@@ -292,6 +292,7 @@ impl Mesh {
         };
         let was_listed = self.neighbors.get(hello.name).is_some();
         let resumed = self.neighbors.arrive(arrival, &self.config.timers, now);
+        self.refused_hosts.forget(remote);
         debug!("neighbor {} ({}) is up at {remote}", hello.name, hello.nickname);
         if let Some(neighbor) = self.neighbors.get(hello.name) {
             self.targets.up(conn, hello.name, neighbor.dial, now);

@@ -42,6 +42,17 @@ impl Mesh {
         neighbor.is_some_and(|neighbor| matches!(neighbor.state, State::Held { silent: true, .. }))
     }
 
+    /// Returns the error of the dials to a neighbor whose kernel forwards, if they get no reply at all
+    ///
+    /// A host without a running weaved would refuse them, so something between the hosts drops them.
+    pub fn blocked_dial(&self, peer: PeerName) -> Option<&str> {
+        // An overloaded link loses dials by itself.
+        self.neighbors
+            .any(peer)
+            .filter(|neighbor| neighbor.state.stopped() && !neighbor.is_overloaded)?;
+        self.targets.unanswered_error(peer)
+    }
+
     /// Leaves it to the neighbors from before the restart to connect again; they stay held meanwhile
     pub fn await_held(&mut self) {
         for peer in self.held() {

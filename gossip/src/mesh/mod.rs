@@ -283,6 +283,12 @@ impl Mesh {
         conn
     }
 
+    /// Like [`Self::dialed`] with an error, if the other host's TCP stack has not replied, not even with a refusal
+    pub fn dial_unanswered(&mut self, dial: DialId, error: String, now: Instant) {
+        self.targets.unanswered(dial, &error, now);
+        let _no_connection = self.dialed(dial, Err(error), now);
+    }
+
     /// Adds a connection that the kernel accepted
     ///
     /// # Errors

@@ -39,7 +39,7 @@ pub(crate) struct Neighbor {
     pub(crate) is_ready: bool,
     relaying: Relaying,
     /// Its link loses most packets, but not all
-    is_overloaded: bool,
+    pub(crate) is_overloaded: bool,
 }
 
 /// Use of a neighbor as a relay

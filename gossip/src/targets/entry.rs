@@ -33,6 +33,8 @@ pub(crate) struct Entry {
     pub(crate) peer: Option<PeerName>,
     pub(crate) state: State,
     pub(crate) error: Option<String>,
+    /// The last dial got no reply, not even a refusal
+    pub(crate) is_unanswered: bool,
     /// Number of failures since the address last led to a neighbor
     pub(crate) failures: u32,
     /// Random order among otherwise equal addresses
@@ -77,6 +79,7 @@ impl Entry {
             peer,
             state: State::Waiting { due },
             error: None,
+            is_unanswered: false,
             failures: 0,
             tie_breaker: 0,
             advertised: false,
@@ -149,6 +152,7 @@ impl Entry {
         now: Instant,
     ) {
         self.error = Some(error);
+        self.is_unanswered = false;
         self.failures = self.failures.saturating_add(1);
         self.state = if is_final {
             State::GivenUp
@@ -160,6 +164,7 @@ impl Entry {
     /// Waits for another dial, without an error
     pub(crate) fn redirected(&mut self, timers: &Timers, rng: &mut StdRng, now: Instant) {
         self.error = None;
+        self.is_unanswered = false;
         self.failures = self.failures.saturating_add(1);
         self.state = self.wait(timers, rng, now);
     }
@@ -167,6 +172,7 @@ impl Entry {
     /// Records that the address leads to a neighbor
     pub(crate) fn connected(&mut self, by: Evidence, now: Instant) {
         self.error = None;
+        self.is_unanswered = false;
         self.urgent = None;
         self.is_suggested = false;
         if by > Evidence::Reported {

@@ -305,9 +305,7 @@ impl Targets {
 
     /// Records the result of a dial; returns true if its connection is still needed
     pub(crate) fn dialed(&mut self, dial: DialId, result: Result<ConnId, String>, now: Instant) -> bool {
-        let is_this =
-            |entry: &Entry| matches!(entry.state, State::Dialing { dial: other, .. } if other == dial);
-        let Some(place) = self.find_active(is_this) else {
+        let Some(place) = self.find_dialing(dial) else {
             return false;
         };
         match result {
@@ -323,6 +321,27 @@ impl Targets {
                 false
             }
         }
+    }
+
+    /// Records a dial that has failed without any reply
+    pub(crate) fn unanswered(&mut self, dial: DialId, error: &str, now: Instant) {
+        let Some(place) = self.find_dialing(dial) else {
+            return;
+        };
+        self.fail(&place, error.to_owned(), false, now);
+        if let Some(entry) = self.entries.get_mut(&place) {
+            entry.is_unanswered = true;
+        }
+    }
+
+    /// Returns the error of the last dial to a peer, if none of its addresses has replied
+    pub(crate) fn unanswered_error(&self, peer: PeerName) -> Option<&str> {
+        let mut addresses = self.entries.values().filter(|entry| entry.peer == Some(peer));
+        let first = addresses.next().filter(|entry| entry.is_unanswered)?;
+        first
+            .error
+            .as_deref()
+            .filter(|_error| addresses.all(|entry| entry.is_unanswered))
     }
 
     /// Records that a peer became a neighbor on this connection, and listens at this address
@@ -457,6 +476,10 @@ impl Targets {
             entry.failed(error, is_final, &self.timers, &mut self.rng, now);
         }
         self.update(place);
+    }
+
+    fn find_dialing(&self, dial: DialId) -> Option<Place> {
+        self.find_active(|entry| matches!(entry.state, State::Dialing { dial: other, .. } if other == dial))
     }
 
     /// Returns the place with a dial or handshake in progress that satisfies a condition

@@ -28,6 +28,8 @@ static TABLES: AtomicU32 = AtomicU32::new(0);
 pub enum Traffic {
     /// Every IPv4 packet
     All,
+    /// TCP to this port
+    Tcp(u16),
     /// UDP to this port
     Udp(u16),
     /// UDP to this port in IP packets of more than 1,000 bytes
@@ -209,6 +211,7 @@ fn iptables(program: &str, by: &By, traffic: Traffic, per_mille: u16) -> Lines {
     }
     match traffic {
         Traffic::All => {}
+        Traffic::Tcp(port) => push(&format!("-p tcp --dport {port}")),
         Traffic::Udp(port) => push(&format!("-p udp --dport {port}")),
         Traffic::LargeUdp(port) => push(&format!("-p udp --dport {port} -m length --length {LARGE}:65535")),
         Traffic::IcmpUnreachable => push("-p icmp --icmp-type destination-unreachable"),
@@ -236,6 +239,7 @@ fn nft(by: &By, traffic: Traffic, per_mille: u16) -> Lines {
     };
     match traffic {
         Traffic::All => {}
+        Traffic::Tcp(port) => rule.push_str(&format!("tcp dport {port} ")),
         Traffic::Udp(port) => rule.push_str(&format!("udp dport {port} ")),
         Traffic::LargeUdp(port) => rule.push_str(&format!("udp dport {port} meta length >= {LARGE} ")),
         Traffic::IcmpUnreachable => rule.push_str("icmp type destination-unreachable "),

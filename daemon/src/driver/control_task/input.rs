@@ -13,6 +13,7 @@ use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 
 use crate::credentials::network;
+use crate::driver::dial::DialError;
 
 /// Receiver of the reply to a request
 pub(crate) type Reply<T> = oneshot::Sender<Result<T, ApiError>>;
@@ -23,7 +24,7 @@ pub(crate) enum Input {
     /// A connection attempt ended
     Dialed {
         dial: DialId,
-        result: Result<TcpStream, String>,
+        result: Result<TcpStream, DialError>,
     },
     /// The multicast groups of this host have changed, or its ability to take requests
     Steering(control::SteeringOffer),

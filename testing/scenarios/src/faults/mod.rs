@@ -50,6 +50,12 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         underlay::closed_one_way,
     ),
     fault(
+        "fault-control-port",
+        "TCP is blocked while the kernels still forward; a stopped weaved is not mistaken for that",
+        AnyInAll,
+        underlay::closed_for_gossip,
+    ),
+    fault(
         "fault-large-packets",
         "large VXLAN packets are lost without an ICMP error",
         AnyInAll,

@@ -3,12 +3,12 @@
 use anyhow::{Result, ensure};
 use lab::fault::{self, Traffic};
 use lab::site::in_a_line;
-use lab::topology::Lab;
+use lab::topology::{Host, Lab};
 use lab::wait::wait_until;
 use lab::weave::{Launch, PORT, VXLAN_PORT};
 use model::PathKind;
 
-use super::reports::{PATIENCE, check_names, pair, sh, status_names, verdict, well};
+use super::reports::{PATIENCE, check_names, has_code, pair, recovers, sh, status_names, verdict, well};
 
 pub(super) fn closed_both_ways(lab: &mut Lab) -> Result<()> {
     let [site1, site2] = &pair(lab)?;
@@ -53,6 +53,33 @@ pub(super) fn closed_one_way(lab: &mut Lab) -> Result<()> {
     all.heal()?;
     well(site1, site2)?;
     witness.follows(&site2.host, PathKind::Sleeve)
+}
+
+pub(super) fn closed_for_gossip(lab: &mut Lab) -> Result<()> {
+    let [site1, site2] = &pair(lab)?;
+    let hosts = [&site1.host, &site2.host];
+    let connections = |host: &Host| host.ctl(&["status", "connections"]);
+    let is_outbound = connections(&site1.host)?.contains("->");
+    let [dialing, dialed] = if is_outbound { hosts } else { [hosts[1], hosts[0]] };
+    let cut = fault::cut(dialing, dialed, Traffic::Tcp(PORT))?;
+    has_code(
+        dialing,
+        &api::catalog::CONTROL_PORT,
+        "is TCP port 6783 open there?",
+    )?;
+    for host in hosts {
+        check_names(host, &[], "tcp", "6783")?;
+    }
+    site1.ping(site2, |ping| ping)?.all_answered()?;
+    cut.heal()?;
+    well(site1, site2)?;
+
+    // The control: a host without weaved refuses the dials, which is no fault of the network.
+    dialed.kill_weaved()?;
+    wait_until("the peer counts as stopped", PATIENCE, || {
+        Ok(connections(dialing)?.contains("weaved is not running there"))
+    })?;
+    recovers(dialing)
 }
 
 pub(super) fn mtu_hole(lab: &mut Lab) -> Result<()> {
