@@ -64,7 +64,7 @@ pub(super) fn closed_for_gossip(lab: &mut Lab) -> Result<()> {
     let cut = fault::cut(dialing, dialed, Traffic::Tcp(PORT))?;
     has_code(
         dialing,
-        &api::catalog::CONTROL_PORT,
+        api::catalog::CONTROL_PORT,
         "is TCP port 6783 open there?",
     )?;
     for host in hosts {
