@@ -117,8 +117,12 @@ impl Block {
 
     /// Returns the scripts of a block that names this scenario
     pub fn steps_of(&self, scenario: &str) -> Option<Vec<Step>> {
-        let is_named = matches!(&self.execution, Ok(Execution::Scenario(name)) if name == scenario);
-        is_named.then(|| self.scripts(Place::Host1))
+        self.is_run_by(scenario).then(|| self.scripts(Place::Host1))
+    }
+
+    /// Returns true if the info string names this scenario
+    pub fn is_run_by(&self, scenario: &str) -> bool {
+        matches!(&self.execution, Ok(Execution::Scenario(name)) if name == scenario)
     }
 
     fn scripts(&self, place: Place) -> Vec<Step> {

@@ -99,10 +99,7 @@ fn run_page(machines: &[Machine], page: &Page) -> Result<usize> {
         return Ok(0);
     }
     if !steps.iter().any(|step| step.script.contains("weavectl launch")) {
-        for (machine, launch) in machines.iter().zip(["weavectl launch", "weavectl launch host1"]) {
-            machine.sh(launch)?;
-        }
-        connected(machines)?;
+        launch_network(machines)?;
     }
     run_steps(machines, &steps)?;
     connected(machines)?;
@@ -111,6 +108,14 @@ fn run_page(machines: &[Machine], page: &Page) -> Result<usize> {
     }
     println!("{}: {:.1?}", page.path.display(), begun.elapsed());
     Ok(steps.len())
+}
+
+/// Connects the two hosts, as a page expects that does not launch weaved itself
+pub(super) fn launch_network(machines: &[Machine]) -> Result<()> {
+    for (machine, launch) in machines.iter().zip(["weavectl launch", "weavectl launch host1"]) {
+        machine.sh(launch)?;
+    }
+    connected(machines)
 }
 
 /// Runs steps of one page, each on its hosts

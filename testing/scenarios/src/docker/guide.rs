@@ -7,7 +7,7 @@ use lab::wait::wait_until;
 use pages::Page;
 
 use super::PATIENCE;
-use super::documentation::{boot, boot_host, connected, run_step, run_steps};
+use super::documentation::{boot, boot_host, connected, launch_network, run_step, run_steps};
 use crate::scenario::Scenario;
 use crate::systemd::machine::{Machine, forget_network};
 
@@ -37,11 +37,10 @@ fn act(lab: &mut Lab) -> Result<()> {
 
     let hosts = lab.hosts_on_segment(["host1", "host2"])?;
     let mut machines = boot(&hosts)?;
-    for (machine, launch) in machines.iter().zip(["weavectl launch", "weavectl launch host1"]) {
+    for machine in &machines {
         provide_project(machine, file)?;
-        machine.sh(launch)?;
     }
-    connected(&machines)?;
+    launch_network(&machines)?;
     run_steps(&machines, start)?;
     run_steps(&machines, check)?;
     expect_database(&machines[1], &machines[0])?;

@@ -9,7 +9,7 @@ use lab::requirement::Kernel;
 use lab::topology::{Host, Lab};
 use lab::wait::{Look, wait_for, wait_until};
 use lab::weave::{Launch, MEETING, Version};
-use pages::{Execution, Page};
+use pages::Page;
 use serde_json::Value;
 
 use super::PATIENCE;
@@ -113,7 +113,7 @@ fn act(lab: &mut Lab) -> Result<()> {
 /// Returns the commands of the page before and after the installation
 fn commands() -> Result<(String, String)> {
     let mut blocks = Page::parse("upgrading.md", PAGE).blocks;
-    blocks.retain(|block| matches!(&block.execution, Ok(Execution::Scenario(name)) if name == NAME));
+    blocks.retain(|block| block.is_run_by(NAME));
     let [before, after] = blocks.as_slice() else {
         bail!(
             "the page has {} blocks for this scenario instead of two",

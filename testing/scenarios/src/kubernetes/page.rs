@@ -2,7 +2,7 @@
 
 use anyhow::{Result, bail};
 use lab::cluster::Cluster;
-use pages::{Execution, Page};
+use pages::Page;
 
 const PAGES: [&str; 6] = [
     include_str!("../../../../docs/kubernetes.md"),
@@ -15,13 +15,12 @@ const PAGES: [&str; 6] = [
 
 /// Returns the commands of the `N` blocks that name a scenario, in the order of the pages
 pub(super) fn blocks<const N: usize>(scenario: &str) -> Result<[String; N]> {
-    let wanted = Ok(Execution::Scenario(scenario.to_owned()));
     let mut commands = Vec::new();
     for block in PAGES
         .into_iter()
         .flat_map(|text| Page::parse("kubernetes.md", text).blocks)
     {
-        if block.execution == wanted {
+        if block.is_run_by(scenario) {
             commands.push(block.text);
         }
     }
