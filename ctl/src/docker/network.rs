@@ -5,17 +5,20 @@ use crate::print;
 
 /// Removes the networks; prints a notice for each one that is still in use
 pub(crate) fn remove() {
+    let mut has_users = false;
     for name in list() {
         if let Err(reason) = docker(&["network", "rm", &name]) {
             let format = "--format={{range .Containers}}{{.Name}} {{end}}";
             let users = docker(&["network", "inspect", format, &name]).unwrap_or_default();
             print::notice(&remaining(&name, &users, &reason));
-            if !users.trim().is_empty() {
-                print::notice(
-                    "those containers may resolve no names now, and cannot restart; create them again without the proxy and that network, or run weavectl launch and restart them",
-                );
-            }
+            has_users |= !users.trim().is_empty();
         }
+    }
+    if has_users {
+        print::notice(
+            "those containers may resolve no names now, and cannot restart; create them again without the proxy and \
+             those networks, or run weavectl launch and restart them",
+        );
     }
 }
 
