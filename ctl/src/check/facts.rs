@@ -8,8 +8,8 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use api::{
-    Attachment, CodedProblem, Connection, ConnectionState, Datapath, MacEntry, OffloadTest, PeerRef, Route,
-    StatusReport, routes,
+    Attachment, CodedProblem, Connection, ConnectionState, Datapath, HandshakeFailure, MacEntry, OffloadTest,
+    PeerRef, Route, StatusReport, routes,
 };
 use api_client::ClientError;
 use ipnetwork::Ipv4Network;
@@ -212,6 +212,24 @@ impl Facts {
             }),
             status,
         }
+    }
+
+    /// Returns the reasons of failed handshakes with their counts, but only while a connection still fails
+    ///
+    /// The counters last until weaved restarts, whereas the cure is often applied on the other host.
+    pub(super) fn unresolved_handshake_failures(&self) -> impl Iterator<Item = (HandshakeFailure, u64)> {
+        let is_failing = |connection: &Connection| match connection.state {
+            ConnectionState::Pending | ConnectionState::Established => false,
+            ConnectionState::Failed => !connection.is_to_itself(),
+            ConnectionState::Connecting | ConnectionState::Reconnecting | ConnectionState::Retrying => true,
+        };
+        let has_failing = self.connections.iter().any(is_failing);
+        self.status
+            .iter()
+            .filter(move |_status| has_failing)
+            .flat_map(|status| &status.router.handshake_failures)
+            .map(|(failure, count)| (*failure, *count))
+            .filter(|(_failure, count)| *count > 0)
     }
 }
 

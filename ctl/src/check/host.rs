@@ -159,13 +159,9 @@ fn clock(facts: &Facts) -> Check {
 
 fn machine_id(facts: &Facts) -> Check {
     let id = "machine_id";
-    let collisions = facts
-        .status
-        .iter()
-        .flat_map(|status| &status.router.handshake_failures);
-    let is_cloned = collisions
-        .into_iter()
-        .any(|(failure, count)| *failure == api::HandshakeFailure::NameCollision && *count > 0);
+    let is_cloned = facts
+        .unresolved_handshake_failures()
+        .any(|(failure, _count)| failure == api::HandshakeFailure::NameCollision);
     match (is_cloned, facts.machine_id.as_deref()) {
         (true, _) => Check::failed(
             id,

@@ -310,7 +310,9 @@ fn looped(facts: &Facts, status: &StatusReport) -> Check {
     let returned = count(DropReason::SwitchOwnSource) + count(DropReason::SwitchSamePort);
     let sign = match (facts.broadcast_rate, returned, &status.datapath) {
         (Some(rate @ STORM..), ..) => format!("{rate} broadcast frames per second"),
-        (_, SOME_RETURNED.., _) => format!("{returned} frames came back and were dropped"),
+        (_, SOME_RETURNED.., _) => {
+            format!("{returned} frames came back and were dropped since the start of weaved")
+        }
         (.., Datapath::Fastdp { .. }) => return Check::ok(id, "no broadcast storm, and no frames come back"),
         (.., Datapath::Bridge { .. }) => {
             return Check::skipped(id, "only with Open vSwitch; see weavectl top");

@@ -192,14 +192,10 @@ fn mtu(facts: &Facts, connection: &Connection) -> Check {
     }
 }
 
-/// Returns a failure for each reason for which hosts could not join since the start of weaved
+/// Returns a warning for each reason that may still keep a host from joining
 fn handshakes(facts: &Facts) -> Vec<Check> {
-    let failures = facts
-        .status
-        .iter()
-        .flat_map(|status| &status.router.handshake_failures);
-    let checks = failures
-        .filter(|(_failure, count)| **count > 0)
+    let checks = facts
+        .unresolved_handshake_failures()
         .filter_map(|(failure, count)| {
             let text = match failure {
                 HandshakeFailure::WrongPassword | HandshakeFailure::OnePassword => {

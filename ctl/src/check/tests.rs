@@ -96,7 +96,7 @@ fn a_healthy_host_has_neither_warnings_nor_failures() {
 #[test]
 fn each_fault_has_its_check() {
     type Change = fn(&mut Facts);
-    let changes: [(&str, Outcome, Change); 32] = [
+    let changes: [(&str, Outcome, Change); 30] = [
         ("esp_offload", Outcome::Warning, |facts| {
             facts.has_esp_offload = true
         }),
@@ -171,18 +171,6 @@ fn each_fault_has_its_check() {
         ("tcp", Outcome::Failed, |facts| {
             facts.dials = vec![("h3".parse().unwrap(), Err("no response".to_owned()))];
         }),
-        ("machine_id", Outcome::Failed, |facts| {
-            let router = &mut facts.status.as_mut().unwrap().router;
-            router
-                .handshake_failures
-                .insert(api::HandshakeFailure::NameCollision, 1);
-        }),
-        ("handshake", Outcome::Warning, |facts| {
-            let router = &mut facts.status.as_mut().unwrap().router;
-            router
-                .handshake_failures
-                .insert(api::HandshakeFailure::WrongPassword, 1);
-        }),
         ("duplicate_address", Outcome::Failed, |facts| {
             add_problem(facts, "address_conflict");
         }),
@@ -203,6 +191,41 @@ fn each_fault_has_its_check() {
             matches!(found.as_slice(), [check] if check.id == id && check.outcome == outcome),
             "{id}: {found:?}"
         );
+    }
+}
+
+#[test]
+fn failed_handshakes_count_only_while_a_connection_fails() {
+    for (failure, id, outcome) in [
+        (
+            api::HandshakeFailure::NameCollision,
+            "machine_id",
+            Outcome::Failed,
+        ),
+        (
+            api::HandshakeFailure::WrongPassword,
+            "handshake",
+            Outcome::Warning,
+        ),
+    ] {
+        for (outbound, state, is_reported) in [
+            (false, "failed", true),
+            (true, "retrying", true),
+            (false, "established", false),
+            // This host's own address among its targets
+            (true, "failed", false),
+        ] {
+            let mut facts = healthy();
+            let router = &mut facts.status.as_mut().unwrap().router;
+            router.handshake_failures.insert(failure, 1);
+            let connection = json!({ "outbound": outbound, "address": "10.0.0.3", "state": state });
+            facts
+                .connections
+                .push(serde_json::from_value(connection).unwrap());
+
+            let is_expected = |check: &Check| check.id == id && check.outcome == outcome;
+            assert_eq!(all(&facts).iter().any(is_expected), is_reported, "{id}, {state}");
+        }
     }
 }
 

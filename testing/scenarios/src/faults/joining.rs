@@ -10,7 +10,7 @@ use lab::topology::{ETHERNET, Host, Lab};
 use lab::wait::wait_until;
 use lab::weave::{Launch, MEETING, PORT, VXLAN_PORT};
 
-use super::reports::{PATIENCE, check_names, checks, status_names};
+use super::reports::{PATIENCE, check_clears, check_names, checks, status_names};
 
 fn two_hosts(lab: &mut Lab) -> Result<[Host; 2]> {
     let [one, other] = lab.hosts(["host1", "host2"])?;
@@ -83,7 +83,12 @@ pub(super) fn wrong_password(lab: &mut Lab) -> Result<()> {
     // With one list of peers for all hosts, each is also refused by the other.
     member.ctl(&["connect", &new.address()?.to_string()])?;
     status_names(member, "0 of 1 peers connected")?;
-    status_names(new, "0 of 1 peers connected")
+    status_names(new, "0 of 1 peers connected")?;
+
+    // The cure on the other host ends the warning here, without a restart.
+    new.stop()?;
+    new.launch(&Launch::plain().password("one password").peer(member.address()?))?;
+    check_clears(member, "handshake")
 }
 
 pub(super) fn other_range(lab: &mut Lab) -> Result<()> {

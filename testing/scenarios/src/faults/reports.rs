@@ -124,6 +124,19 @@ pub(crate) fn check_names(host: &Host, peers: &[&str], id: &str, text: &str) -> 
     })
 }
 
+/// Waits until `weavectl check` has no failure or warning with this id
+pub(crate) fn check_clears(host: &Host, id: &str) -> Result<()> {
+    wait_until(
+        &format!("check on {host} no longer reports {id}"),
+        PATIENCE,
+        || {
+            let checks = checks(host, &[])?;
+            Ok(!checks.iter().any(|check| check.id == id && check.is_finding()))
+        },
+    )
+    .map(drop)
+}
+
 /// Waits until the first cause of `weavectl why` has this kind and text
 pub(crate) fn why_names(from: &Site, to: &Site, kind: TraceCauseKind, text: &str) -> Result<()> {
     named("why", &format!("{kind:?}"), text, || {

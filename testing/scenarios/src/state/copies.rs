@@ -17,6 +17,7 @@ use lab::weave::{Launch, usual_path};
 use nix::sys::signal::Signal;
 
 use super::launch_on;
+use crate::faults::reports::{check_names, checks};
 use crate::scenario::Scenario;
 
 pub(crate) const CLONED: Scenario = Scenario::new(
@@ -88,6 +89,7 @@ fn cloned(lab: &mut Lab) -> Result<()> {
         "{problems}"
     );
     unharmed().context("a clone with the same machine-id")?;
+    check_names(&other.host, &[], "machine_id", "the same peer name")?;
     clone.host.ctl(&["reset", "--force"])?;
     unharmed().context("the reset of a clone")?;
 
@@ -108,7 +110,14 @@ fn cloned(lab: &mut Lab) -> Result<()> {
     Ping::to(own)
         .run(original.container.namespace())?
         .all_answered()?;
-    Ok(())
+    // A machine without an id gets a warning under the same id, so only a failure counts.
+    wait_until("check no longer reports the clone", PATIENCE, || {
+        let checks = checks(&other.host, &[])?;
+        Ok(!checks
+            .iter()
+            .any(|check| check.id == "machine_id" && check.outcome == "failed"))
+    })
+    .map(drop)
 }
 
 fn restored(lab: &mut Lab) -> Result<()> {
