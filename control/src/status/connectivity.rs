@@ -11,6 +11,7 @@ use crate::plane::ControlPlane;
 /// Returns a problem for each connected peer without a path or with a high loss, and one if no peer is connected at all
 pub(super) fn problems(plane: &ControlPlane, ipam: Option<&IpamStatus>, now: Instant) -> Vec<CodedProblem> {
     let mut connections = super::connections(plane, now);
+    let refusal = connections.iter().find_map(refusal);
     // A host that this one refused is neither a neighbor nor a target.
     connections.retain(|connection| {
         connection.state.is_neighbor() || (connection.outbound && !connection.is_to_itself())
@@ -29,7 +30,7 @@ pub(super) fn problems(plane: &ControlPlane, ipam: Option<&IpamStatus>, now: Ins
     } else {
         problems.extend(alone(&connections));
         let ipam = ipam.filter(|_| connections.is_empty());
-        problems.extend(ipam.and_then(|ipam| deserted(plane, ipam, now)));
+        problems.extend(ipam.and_then(|ipam| deserted(plane, ipam, refusal, now)));
     }
     problems
 }
@@ -115,10 +116,24 @@ fn alone(connections: &[Connection]) -> Option<CodedProblem> {
     ))
 }
 
+/// Returns the address and the cause, if this host has refused the connection
+fn refusal(connection: &Connection) -> Option<String> {
+    let error = connection.error.as_ref()?;
+    let is_refused = !connection.outbound && connection.state == ConnectionState::Failed;
+    // The port changes with each attempt, and would make the problem a new one.
+    is_refused.then(|| format!("this host has refused {}: {error}", connection.address.host))
+}
+
 /// Returns the problem of a host without targets, to which none of the other hosts connects
-fn deserted(plane: &ControlPlane, ipam: &IpamStatus, now: Instant) -> Option<CodedProblem> {
+fn deserted(
+    plane: &ControlPlane,
+    ipam: &IpamStatus,
+    refusal: Option<String>,
+    now: Instant,
+) -> Option<CodedProblem> {
     let advice = "run weavectl check there, or weavectl rmpeer for a host that is gone";
-    let advice = plane.restart_timers.advice_or_wait(advice, now);
+    // A refused host has not proved its name, but is most likely one of the missing ones, so waiting would not help.
+    let advice = refusal.unwrap_or_else(|| plane.restart_timers.advice_or_wait(advice, now).to_owned());
     let lost = ipam.unreachable().count();
     let names: Vec<&str> = ipam
         .unreachable()

@@ -10,7 +10,7 @@ use lab::topology::{ETHERNET, Host, Lab};
 use lab::wait::wait_until;
 use lab::weave::{Launch, MEETING, PORT, VXLAN_PORT};
 
-use super::reports::{PATIENCE, check_clears, check_names, checks, status_names};
+use super::reports::{PATIENCE, check_clears, check_names, checks, recovers, status_names};
 
 fn two_hosts(lab: &mut Lab) -> Result<[Host; 2]> {
     let [one, other] = lab.hosts(["host1", "host2"])?;
@@ -89,6 +89,30 @@ pub(super) fn wrong_password(lab: &mut Lab) -> Result<()> {
     new.stop()?;
     new.launch(&Launch::plain().password("one password").peer(member.address()?))?;
     check_clears(member, "handshake")
+}
+
+/// The host that gets the password has no targets, so none of its own connections fails
+pub(super) fn password_on_one_host(lab: &mut Lab) -> Result<()> {
+    let [first, second] = on_one_network(lab, ["host1", "host2"], ETHERNET)?;
+    let joining = Launch::plain().peer(first.host.address()?);
+    first.host.launch(&Launch::plain())?;
+    second.host.launch(&joining)?;
+    for site in [&first, &second] {
+        site.host.attach_any(&site.container, &[])?;
+    }
+    first.host.stop()?;
+    first.host.launch(&Launch::plain().password("one password"))?;
+    for site in [&first, &second] {
+        status_names(&site.host, "give all hosts the same password")?;
+    }
+
+    second.host.stop()?;
+    second.host.launch(&joining.password("one password"))?;
+    for site in [&first, &second] {
+        recovers(&site.host)?;
+        check_clears(&site.host, "handshake")?;
+    }
+    Ok(())
 }
 
 pub(super) fn other_range(lab: &mut Lab) -> Result<()> {

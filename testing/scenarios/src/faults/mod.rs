@@ -86,6 +86,12 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         joining::wrong_password,
     ),
     fault(
+        "fault-one-password",
+        "only one host of a running network gets a password",
+        Own,
+        joining::password_on_one_host,
+    ),
+    fault(
         "fault-range",
         "a host has another address range",
         Own,
