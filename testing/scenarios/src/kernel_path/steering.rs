@@ -71,11 +71,10 @@ fn one_side_stays_on_the_sleeve(near: &Site, far: &Site) -> Result<()> {
 
     sh(near.host.namespace(), &format!("bridge fdb del {entry}"))?;
     wait_until("stations may move again", MEETING, || {
-        Ok(!far
-            .host
-            .namespace()
-            .output(&["bridge", "fdb"])?
-            .contains("sticky"))
+        let entries = far.host.namespace().output(&["bridge", "fdb"])?;
+        // The steering address of each other host has a static entry, which is always sticky.
+        let mut learned = entries.lines().filter(|entry| !entry.contains("static"));
+        Ok(!learned.any(|entry| entry.contains("sticky")))
     })?;
     well(near, far)
 }
