@@ -13,7 +13,7 @@ use lab::wait::{PATIENCE, wait_until};
 use lab::weave::Launch;
 
 use super::traffic::connects;
-use crate::faults::reports::{check_names, recovers, sh, status_names};
+use crate::faults::reports::{check_names, has_code, recovers, sh};
 
 const EXPOSE: [&str; 2] = ["expose", "10.32.0.100/24"];
 
@@ -170,7 +170,8 @@ pub(super) fn blocked(lab: &mut Lab) -> Result<()> {
     for obstacle in ["exit 4", "exec sleep 60"] {
         let failing = precede(host, "iptables-restore", obstacle)?;
         sh(host.namespace(), "iptables -F FORWARD")?;
-        status_names(host, "cannot restore its chains")?;
+        // On a bridge, the status may begin with the containers that the flushed chain cuts off.
+        has_code(host, api::catalog::FIREWALL, "cannot restore its chains")?;
         fs::remove_file(failing)?;
         recovers(host)?;
         wait_until("the chains pass packets", PATIENCE, || place.reaches_outside())?;
