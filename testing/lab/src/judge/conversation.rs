@@ -221,15 +221,16 @@ impl End {
             .enter(|| Ok(UdpSocket::bind((address, 0))?))?;
         udp.set_nonblocking(true)?;
         let flags = SockFlag::SOCK_NONBLOCK | SockFlag::SOCK_CLOEXEC;
-        let incoming = || {
+        // A socket for IPv4 alone gets its packets after the ingress hook, where the accelerator takes them away.
+        let capture = || {
             Ok(socket(
                 AddressFamily::Packet,
                 SockType::Datagram,
                 flags,
-                SockProtocol::EthIp,
+                SockProtocol::EthAll,
             )?)
         };
-        let underlay = site.host.namespace().enter(incoming)?;
+        let underlay = site.host.namespace().enter(capture)?;
         // A late thread must not cause losses.
         setsockopt(&udp, RcvBufForce, &(8 << 20))?;
         setsockopt(&underlay, RcvBufForce, &(8 << 20))?;
@@ -266,7 +267,8 @@ impl End {
         let (headers, _) = packet.split_first_chunk::<IN_VXLAN>()?;
         let address =
             |at: usize| Ipv4Addr::new(headers[at], headers[at + 1], headers[at + 2], headers[at + 3]);
-        if headers[9] != 17 || !self.own.contains(&address(16)) {
+        let is_udp_in_ipv4 = headers[0] >> 4 == 4 && headers[9] == 17;
+        if !is_udp_in_ipv4 || !self.own.contains(&address(16)) {
             return None;
         }
         let end = [[FILLER; 4], mark].concat();
