@@ -22,8 +22,8 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
 /// Number of times that a container ends and another one gets its name
 const ROUNDS: usize = 3;
 
-/// Number of responses that should contain every order
-const ANSWERS: usize = 16;
+/// Limit of responses; with a random order, one of three addresses leads none of them less than once in 10¹⁰ runs
+const ANSWERS: usize = 64;
 
 fn act(lab: &mut Lab) -> Result<()> {
     let hosts = lab.hosts_on_segment(["host1", "host2", "host3"])?;
@@ -125,12 +125,15 @@ impl<'a> Same<'a> {
 
 /// The first address varies, so clients that use the first one are distributed
 fn all_come_first(host: &Host) -> Result<()> {
+    let all = set(host, Same::NAME)?;
     let mut first = BTreeSet::new();
     for _ in 0..ANSWERS {
         let answer = ask(host, &[Same::NAME])?.expect("NOERROR")?;
         first.extend(answer.addresses()?.first().copied());
+        if first == all {
+            break;
+        }
     }
-    let all = set(host, Same::NAME)?;
     ensure!(
         first == all,
         "of {all:?} only {first:?} came first in {ANSWERS} answers"
