@@ -141,7 +141,7 @@ pub trait Dpif {
     fn dump_flows(&mut self, dp: &Datapath) -> Result<Vec<Flow>, RequestError>;
 }
 
-/// Requests for flows with any [`Pattern`](openvswitch_sys::Pattern); [`Odp`](crate::Odp) outside tests
+/// Requests for flows with any [`Pattern`]; [`Odp`](crate::Odp) outside tests
 pub trait FlowTable {
     /// Changes flows in the given order, then sends packets; one system call for a batch of usual size
     ///

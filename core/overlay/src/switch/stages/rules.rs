@@ -53,7 +53,7 @@ pub(super) enum End {
     Receiver,
 }
 
-/// Content of a [`Stage::Rules`](super::Stage::Rules)
+/// Content of a [`Stage::Rules`]
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Services {
     pub(super) end: End,
@@ -80,7 +80,7 @@ pub(super) enum Allowed {
     All,
 }
 
-/// Content of a [`Stage::Peers`](super::Stage::Peers)
+/// Content of a [`Stage::Peers`]
 #[derive(Debug, Clone)]
 pub(super) struct PeerList {
     key: PeerKey,
