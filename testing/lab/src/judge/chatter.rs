@@ -132,15 +132,22 @@ impl Chatter {
                 let mut message = now.repeat(length.div_ceil(SHORTEST));
                 message.truncate(length);
                 send(&mut message)?;
-                receive(&mut message)?;
-                let sent = message.first_chunk().copied().unwrap_or_default();
-                let sent = Duration::from_nanos(u64::from_be_bytes(sent));
-                let mut heard = lock(heard);
-                if sent > begun.elapsed() {
-                    heard.foreign += 1;
-                } else {
-                    heard.replies += 1;
-                    heard.latest = Some(begun + sent);
+                // After an outage, the replies to earlier messages come first. If they counted as the reply to this
+                // one, several messages would stay in flight, and the sleeve would merge them into one packet.
+                loop {
+                    receive(&mut message)?;
+                    let sent = message.first_chunk().copied().unwrap_or_default();
+                    let sent = Duration::from_nanos(u64::from_be_bytes(sent));
+                    let mut heard = lock(heard);
+                    if sent > begun.elapsed() {
+                        heard.foreign += 1;
+                    } else {
+                        heard.replies += 1;
+                        heard.latest = Some(begun + sent);
+                    }
+                    if message.starts_with(&now) {
+                        break;
+                    }
                 }
             }
             // A few such clients would leave an emulated CPU no time for the commands of the scenario.
