@@ -54,7 +54,8 @@ const LONG_TIME: Duration = Duration::from_secs(12 * 60);
 const LONG_LENGTH: usize = 60;
 
 /// Lists of steps that have failed once
-const REGRESSIONS: [&str; 3] = [
+const REGRESSIONS: [&str; 4] = [
+    "power-off host1; damage-state host1; power-on host1",
     "start box1 host1 project db active; stop-weaved host1; crash box1; start-weaved host1",
     "start box1 host1 driver db active; stop-weaved host1; remove box1; start-weaved host1",
     "start box1 host2 cni job active; start box2 host2 driver web active; set-service service1 box2; \

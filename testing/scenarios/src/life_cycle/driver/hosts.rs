@@ -64,6 +64,7 @@ impl Driver<'_> {
         self.machine(host).power_on()?;
         self.machine(host).launch_with_damaged_state()?;
         let mut symptoms = self.contest_address(host)?;
+        self.failed_trials.insert(host);
         // Without its peers, it is right to wait.
         symptoms.retain(|symptom| !matches!(symptom, Symptom::Undecided { .. }));
         if symptoms.is_empty() {

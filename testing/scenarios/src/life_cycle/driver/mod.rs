@@ -5,7 +5,7 @@ mod hosts;
 mod machine;
 mod outside;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -46,6 +46,8 @@ pub(crate) struct Driver<'lab> {
     /// For each of them, a process that its host sees
     processes: BTreeMap<ContainerId, Background>,
     cuts: Vec<Fault>,
+    /// Hosts on which a trial container was meant to fail; they rightly report that until it has started
+    failed_trials: BTreeSet<HostId>,
     pub(crate) outside: Outside,
 }
 
@@ -69,6 +71,7 @@ impl<'lab> Driver<'lab> {
             namespaces: BTreeMap::new(),
             processes: BTreeMap::new(),
             cuts: Vec::new(),
+            failed_trials: BTreeSet::new(),
             outside: Outside::create(&server)?,
         };
         // As in the quick start: the first host has no target.
@@ -82,9 +85,7 @@ impl<'lab> Driver<'lab> {
         driver.wait_for_paths(&Model::new())?;
         for host in HOSTS {
             // A host gets addresses with its first container.
-            driver.with_trial_container(host, "net:default", |_driver, address| {
-                address.map(drop).context("the first container gets no address")
-            })?;
+            driver.start_trial_container(host)?;
             driver.machine(host).start_docker()?;
         }
         Ok(driver)
@@ -182,8 +183,12 @@ impl<'lab> Driver<'lab> {
         })
     }
 
-    /// Returns the errors and warnings of all hosts
-    pub(crate) fn false_alarms(&self) -> Result<Vec<Symptom>> {
+    /// Returns the errors and warnings of all hosts, after it has repeated the starts that were meant to fail
+    pub(crate) fn false_alarms(&mut self) -> Result<Vec<Symptom>> {
+        while let Some(&host) = self.failed_trials.first() {
+            self.start_trial_container(host)?;
+            self.failed_trials.remove(&host);
+        }
         // Other tests on the same machine can cause these.
         let of_the_machine = [catalog::LASTING_DROPS.id, catalog::CPU_THROTTLED.id];
         let mut alarms = Vec::new();
@@ -204,6 +209,12 @@ impl<'lab> Driver<'lab> {
     pub(crate) fn is_status_ok(&self, model: &Model) -> bool {
         let mut running = HOSTS.into_iter().filter(|host| model.hosts[host].runs_weaved);
         running.all(|host| self.machines[&host].ctl(&["status", "--check"]).is_ok())
+    }
+
+    fn start_trial_container(&mut self, host: HostId) -> Result<()> {
+        self.with_trial_container(host, "net:default", |_driver, address| {
+            address.map(drop).context("a new container gets no address")
+        })
     }
 
     /// Attaches a container for the time of a function, which gets the address of its interface, or the refusal
