@@ -214,19 +214,17 @@ impl Facts {
         }
     }
 
-    /// Returns the reasons of failed handshakes with their counts, but only while a connection still fails
+    /// Returns the reasons of failed handshakes with their counts, but only while this host refuses another one
     ///
-    /// The counters last until weaved restarts, whereas the cure is often applied on the other host.
+    /// The counters last until weaved restarts, whereas the cure is often applied on the other host. A failing dial
+    /// does not count: its peer may just be down, and the check of that connection names the present cause.
     pub(super) fn unresolved_handshake_failures(&self) -> impl Iterator<Item = (HandshakeFailure, u64)> {
-        let is_failing = |connection: &Connection| match connection.state {
-            ConnectionState::Pending | ConnectionState::Established => false,
-            ConnectionState::Failed => !connection.is_to_itself(),
-            ConnectionState::Connecting | ConnectionState::Reconnecting | ConnectionState::Retrying => true,
-        };
-        let has_failing = self.connections.iter().any(is_failing);
+        let is_refused =
+            |connection: &Connection| !connection.outbound && connection.state == ConnectionState::Failed;
+        let refuses_a_host = self.connections.iter().any(is_refused);
         self.status
             .iter()
-            .filter(move |_status| has_failing)
+            .filter(move |_status| refuses_a_host)
             .flat_map(|status| &status.router.handshake_failures)
             .map(|(failure, count)| (*failure, *count))
             .filter(|(_failure, count)| *count > 0)

@@ -159,13 +159,20 @@ fn clock(facts: &Facts) -> Check {
 
 fn machine_id(facts: &Facts) -> Check {
     let id = "machine_id";
-    let is_cloned = facts
+    let is_refused_as_clone = facts
+        .problems
+        .iter()
+        .any(|problem| problem.code == api::catalog::DUPLICATE_PEER_NAME.id);
+    let refuses_a_clone = facts
         .unresolved_handshake_failures()
         .any(|(failure, _count)| failure == api::HandshakeFailure::NameCollision);
-    match (is_cloned, facts.machine_id.as_deref()) {
+    match (
+        is_refused_as_clone || refuses_a_clone,
+        facts.machine_id.as_deref(),
+    ) {
         (true, _) => Check::failed(
             id,
-            "another host has the same peer name, as after cloning a disk: run weavectl reset --force on one of them",
+            "two hosts have the same peer name, as after cloning a disk: run weavectl reset --force on the copy",
         ),
         (false, None | Some("")) => Check::warning(id, "/etc/machine-id is empty: systemd-machine-id-setup"),
         (false, Some(_)) => Check::ok(id, "no other host has this peer name"),

@@ -198,9 +198,8 @@ fn handshakes(facts: &Facts) -> Vec<Check> {
         .unresolved_handshake_failures()
         .filter_map(|(failure, count)| {
             let text = match failure {
-                HandshakeFailure::WrongPassword | HandshakeFailure::OnePassword => {
-                    "the passwords differ: give all hosts the same one"
-                }
+                HandshakeFailure::WrongPassword => "the passwords differ: give all hosts the same one",
+                HandshakeFailure::OnePassword => "only one side has a password: give all hosts the same one",
                 HandshakeFailure::Version => {
                     "the versions of weaved are too far apart: update the older host"
                 }

@@ -89,8 +89,15 @@ fn cloned(lab: &mut Lab) -> Result<()> {
         "{problems}"
     );
     unharmed().context("a clone with the same machine-id")?;
-    check_names(&other.host, &[], "machine_id", "the same peer name")?;
-    clone.host.ctl(&["reset", "--force"])?;
+    for host in [&other.host, &clone.host] {
+        check_names(host, &[], "machine_id", "the same peer name")?;
+    }
+    let reset = clone.host.weavectl(&["reset", "--force"])?;
+    ensure!(
+        !reset.stderr.contains("rmpeer"),
+        "the advice would remove the original: {reset}"
+    );
+    reset.ok()?;
     unharmed().context("the reset of a clone")?;
 
     snapshot(&original.host, &clone.host.state_dir())?;
