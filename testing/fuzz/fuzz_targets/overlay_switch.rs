@@ -71,7 +71,11 @@ fn act(switch: &mut Switch, input: &mut Input<'_>, now: &mut Instant) {
             assert!(verdict.dropped.is_none() || verdict.actions.is_empty());
         }
         1 => {
-            let packet = Pattern::of_packet(Attrs::new(input.piece()));
+            let mut packet = Pattern::of_packet(Attrs::new(input.piece()));
+            // The kernel gives a tunnel key only to the packets of a tunnel port.
+            if packet.tunnel.is_some() {
+                packet.in_port = Some(VXLAN);
+            }
             let _verdict = switch.packet_missed(&packet, *now);
         }
         2 => change_path(switch, peer, op, *now),
