@@ -1,12 +1,16 @@
 //! The TCP connections of a network namespace, by sock_diag(7).
 
+mod role;
+
 use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::ops::RangeInclusive;
 
 use rtnetlink::packet_core::{NLM_F_DUMP, NetlinkSerializable};
 use rtnetlink::sys::protocols::NETLINK_SOCK_DIAG;
 
+use self::role::Role;
 use crate::messages::attribute;
 use crate::requests::Requests;
 
@@ -35,6 +39,7 @@ impl TcpSocket {
 /// Returns the connections in the calling thread's network namespace that are past their handshake; it blocks
 pub fn tcp_sockets() -> io::Result<Vec<TcpSocket>> {
     let mut requests = Requests::open(NETLINK_SOCK_DIAG)?;
+    let ephemeral = role::ephemeral_ports();
     let mut listeners = BTreeSet::new();
     let mut sockets = Vec::new();
     // A socket of IPv6 can have a connection of IPv4.
@@ -42,7 +47,7 @@ pub fn tcp_sockets() -> io::Result<Vec<TcpSocket>> {
         requests.run(&Dump(family as u8), NLM_F_DUMP, |reply| {
             match Found::read(reply.payload()) {
                 Some(found) if found.state == TCP_LISTEN => drop(listeners.insert(found.local)),
-                Some(found) => sockets.push(found.socket()),
+                Some(found) => sockets.push(found.socket(&ephemeral)),
                 None => {}
             }
         })?;
@@ -88,7 +93,7 @@ struct Found {
     state: u8,
     local: SocketAddr,
     remote: SocketAddr,
-    is_passive: bool,
+    role: Role,
 }
 
 impl Found {
@@ -108,32 +113,28 @@ impl Found {
             state,
             local: end(4, 8)?,
             remote: end(6, 24)?,
-            is_passive: opening_bytes(message, state) == Some(0),
+            role: role_of(message, state).unwrap_or(Role::Unclear),
         })
     }
 
-    const fn socket(&self) -> TcpSocket {
+    fn socket(&self, ephemeral: &RangeInclusive<u16>) -> TcpSocket {
         TcpSocket {
             local: self.local,
             remote: self.remote,
-            is_server: self.is_passive,
+            is_server: self
+                .role
+                .is_server(self.local.port(), self.remote.port(), ephemeral),
         }
     }
 }
 
-/// Returns the sequence numbers that a socket has used beside its data: 1 for the SYN of a client, and 0 for a server
-///
-/// This tells the two apart after a server has closed its listener. A FIN would count too.
-fn opening_bytes(message: &[u8], state: u8) -> Option<u64> {
+fn role_of(message: &[u8], state: u8) -> Option<Role> {
+    // In the other states the socket has a FIN, which takes a sequence number as a SYN does.
+    if ![TCP_ESTABLISHED, TCP_CLOSE_WAIT].contains(&state) {
+        return None;
+    }
     let info = attribute(message.get(MESSAGE_BYTES..)?, INET_DIAG_INFO.into())?;
-    let long = |at| bytes(info, at).map(u64::from_ne_bytes);
-    let short = |source, at| bytes(source, at).map(u32::from_ne_bytes).map(u64::from);
-    let in_flight = short(message, IDIAG_WQUEUE)?.wrapping_sub(short(info, TCPI_NOTSENT_BYTES)?);
-    let data = long(TCPI_BYTES_SENT)?.wrapping_sub(long(TCPI_BYTES_RETRANS)?);
-    let used = long(TCPI_BYTES_ACKED)?.wrapping_add(in_flight);
-    [TCP_ESTABLISHED, TCP_CLOSE_WAIT]
-        .contains(&state)
-        .then(|| used.wrapping_sub(data))
+    Role::read(info, u32::from_ne_bytes(bytes(message, IDIAG_WQUEUE)?))
 }
 
 fn bytes<const N: usize>(source: &[u8], at: usize) -> Option<[u8; N]> {
@@ -146,12 +147,6 @@ const INET_DIAG_INFO: u8 = 2;
 const REQUEST_BYTES: usize = 56;
 const MESSAGE_BYTES: usize = 72;
 const IDIAG_WQUEUE: usize = 60;
-
-// Offsets in struct tcp_info of linux/tcp.h
-const TCPI_BYTES_ACKED: usize = 120;
-const TCPI_NOTSENT_BYTES: usize = 144;
-const TCPI_BYTES_SENT: usize = 200;
-const TCPI_BYTES_RETRANS: usize = 208;
 
 // net/tcp_states.h
 const TCP_ESTABLISHED: u8 = 1;
@@ -172,7 +167,7 @@ const STATES: [u8; 6] = [
 #[cfg(test)]
 mod tests {
     use std::io::{Read as _, Write as _};
-    use std::net::{TcpListener, TcpStream};
+    use std::net::{Shutdown, TcpListener, TcpStream};
 
     use super::*;
 
@@ -186,14 +181,57 @@ mod tests {
         server.write_all(b"reply").unwrap();
         client.read_exact(&mut [0; 5]).unwrap();
         for _round in 0..2 {
-            let sockets = tcp_sockets().unwrap();
-            let is_server = |stream: &TcpStream| {
-                let ends = (stream.local_addr().unwrap(), stream.peer_addr().unwrap());
-                let found = sockets.iter().find(|it| (it.local, it.remote) == ends);
-                found.unwrap().is_server
-            };
             assert_eq!([is_server(&client), is_server(&server)], [false, true]);
             drop(listener.take());
         }
+    }
+
+    #[test]
+    #[cfg_attr(not(has_root), ignore = "needs root")]
+    fn a_send_that_fails_locally_changes_no_role() {
+        testkit::isolated(|| async {
+            testkit::sh("ip link set lo up; ip address add 192.0.2.1 dev lo");
+            for length in [1, 2, 1000] {
+                let mut ends = without_listener("192.0.2.1:80");
+                let mut message = vec![0; length];
+                testkit::sh("ip address del 192.0.2.1/32 dev lo");
+                for end in &mut ends {
+                    end.write_all(&message).unwrap();
+                }
+                testkit::sh("ip address add 192.0.2.1 dev lo");
+                for end in &mut ends {
+                    end.read_exact(&mut message).unwrap();
+                }
+                assert_eq!(ends.each_ref().map(is_server), [false, true], "{length} bytes");
+            }
+        });
+    }
+
+    #[test]
+    #[cfg_attr(not(has_root), ignore = "needs root")]
+    fn a_half_closed_connection_is_judged_by_the_ports_of_its_namespace() {
+        testkit::isolated(|| async {
+            testkit::sh("ip link set lo up; echo 2000 3000 >/proc/sys/net/ipv4/ip_local_port_range");
+            for closing in 0..2 {
+                let ends = without_listener("127.0.0.1:40000");
+                ends[closing].shutdown(Shutdown::Write).unwrap();
+                assert_eq!(ends.each_ref().map(is_server), [false, true]);
+            }
+        });
+    }
+
+    /// Returns the client and the server of a new connection
+    fn without_listener(address: &str) -> [TcpStream; 2] {
+        let listener = TcpListener::bind(address).unwrap();
+        [TcpStream::connect(address).unwrap(), listener.accept().unwrap().0]
+    }
+
+    fn is_server(stream: &TcpStream) -> bool {
+        let ends = (stream.local_addr().unwrap(), stream.peer_addr().unwrap());
+        let sockets = tcp_sockets().unwrap();
+        let found = sockets
+            .iter()
+            .find(|socket| (socket.local, socket.remote) == ends);
+        found.unwrap().is_server
     }
 }

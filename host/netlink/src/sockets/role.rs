@@ -1,0 +1,89 @@
+//! Whether a TCP socket without a listener has opened or accepted its connection.
+//!
+//! The kernel does not say so. But a client counts its SYN among the acknowledged bytes, and a server does not.
+
+use std::ops::RangeInclusive;
+
+use super::bytes;
+
+/// What the counters of a socket tell about it
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Role {
+    Client,
+    Server,
+    /// A FIN, or a send that has failed locally, hides the one byte of the SYN
+    Unclear,
+}
+
+impl Role {
+    /// Reads the `struct tcp_info` of a socket that has sent no FIN, and has `queued` bytes in its send queue
+    pub(super) fn read(info: &[u8], queued: u32) -> Option<Self> {
+        let long = |at| bytes(info, at).map(u64::from_ne_bytes);
+        let short = |at| bytes(info, at).map(u32::from_ne_bytes);
+
+        let bytes_in_flight = queued.wrapping_sub(short(TCPI_NOTSENT_BYTES)?);
+        let sequence_numbers = long(TCPI_BYTES_ACKED)?.wrapping_add(bytes_in_flight.into());
+        let bytes_tried = long(TCPI_BYTES_SENT)?.wrapping_sub(long(TCPI_BYTES_RETRANS)?);
+
+        // The number of retransmissions includes those of the handshake, which carry no data.
+        let repeated = match long(TCPI_BYTES_RETRANS)? {
+            0 => 0,
+            1.. => short(TCPI_TOTAL_RETRANS)?,
+        };
+        let segments_tried = short(TCPI_DATA_SEGS_OUT)?.wrapping_sub(repeated);
+        // Both ends count their SYN as delivered, and also each duplicate that the peer reports.
+        let delivered = short(TCPI_DELIVERED)?
+            .wrapping_sub(1)
+            .wrapping_sub(short(TCPI_DSACK_DUPS)?);
+        let segments_in_flight = short(TCPI_UNACKED)?.wrapping_sub(short(TCPI_SACKED)?);
+        let failed_segments = segments_tried
+            .wrapping_sub(delivered)
+            .wrapping_sub(segments_in_flight);
+
+        Some(match sequence_numbers.wrapping_sub(bytes_tried) {
+            1 => Self::Client,
+            // A send that fails, as without a route, counts as sent, and its repetition is no retransmission. So
+            // one failed segment of one byte gives a client the balance of a server.
+            0 if failed_segments != 1 => Self::Server,
+            _ => Self::Unclear,
+        })
+    }
+
+    /// Returns true for a server; the ports decide only if the counters do not, since servers use high ports too
+    pub(super) fn is_server(
+        self,
+        local_port: u16,
+        remote_port: u16,
+        ephemeral: &RangeInclusive<u16>,
+    ) -> bool {
+        match self {
+            Self::Client => false,
+            Self::Server => true,
+            Self::Unclear => !ephemeral.contains(&local_port) && ephemeral.contains(&remote_port),
+        }
+    }
+}
+
+/// Returns the ports that the calling thread's network namespace gives to clients
+pub(super) fn ephemeral_ports() -> RangeInclusive<u16> {
+    let configured = || {
+        let text = std::fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").ok()?;
+        let (first, last) = text.trim().split_once('\t')?;
+        Some(first.parse().ok()?..=last.parse().ok()?)
+    };
+    configured().unwrap_or(DEFAULT_EPHEMERAL_PORTS)
+}
+
+const DEFAULT_EPHEMERAL_PORTS: RangeInclusive<u16> = 32768..=60999;
+
+// Offsets in struct tcp_info of linux/tcp.h
+const TCPI_UNACKED: usize = 24;
+const TCPI_SACKED: usize = 28;
+const TCPI_TOTAL_RETRANS: usize = 100;
+const TCPI_BYTES_ACKED: usize = 120;
+const TCPI_NOTSENT_BYTES: usize = 144;
+const TCPI_DATA_SEGS_OUT: usize = 156;
+const TCPI_DELIVERED: usize = 192;
+const TCPI_BYTES_SENT: usize = 200;
+const TCPI_BYTES_RETRANS: usize = 208;
+const TCPI_DSACK_DUPS: usize = 216;
