@@ -6,6 +6,7 @@
 //!  offers of routers ─────► election ──────┘
 //! ```
 
+mod downgrades;
 mod election;
 mod ledger;
 mod offers;
@@ -43,6 +44,7 @@ pub(crate) struct FloatingState {
     ledger: Ledger,
     offers: Offers,
     presence: Presence,
+    runs: downgrades::Runs,
     accepted: Vec<IpNetwork>,
     /// The next hops that this host has taken from a router that it reaches
     handed_over: BTreeSet<Ipv4Addr>,
@@ -61,6 +63,7 @@ impl FloatingState {
             ledger: Ledger::new(config.name, table),
             offers: Offers::default(),
             presence: Presence::new(neighbors.iter().copied().collect(), config.restart_grace, now),
+            runs: BTreeMap::new(),
             accepted: Vec::new(),
             handed_over: BTreeSet::new(),
             planned_announcements: BTreeSet::new(),
@@ -148,6 +151,7 @@ impl ControlPlane {
         }
         self.elect_routers(now);
         self.follow_ledger(now);
+        self.follow_runs(now);
         self.floating.count_announcements(now);
         let snapshot = Floating {
             reserved: self.reserved_addresses(),

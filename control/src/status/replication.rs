@@ -50,6 +50,12 @@ pub(super) fn problems(plane: &ControlPlane, causes: &[CodedProblem], now: Insta
         );
         problems.push(catalog::STATE_DIFFERS.problem(subject(peer), message));
     }
+    for host in plane.incomplete_downgrades(now).take(MAX_NAMED) {
+        let message = "it still has routes or reservations, but now runs a release without them, which can lose their \
+                       traffic and allocate their addresses; upgrade it again, and end them with 'weavectl route \
+                       withdraw' and 'weavectl ipam release' before you go back";
+        problems.push(catalog::DOWNGRADE_INCOMPLETE.problem(subject(host), message));
+    }
     let epochs = plane
         .topology
         .peers

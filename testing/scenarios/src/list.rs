@@ -172,6 +172,7 @@ const UPGRADES: &[Scenario] = &[
     crate::kubernetes::prefix::SCENARIO,
     direct::OLD_HOST,
     crate::steering::upgrade::SCENARIO,
+    crate::moves::downgrade::SCENARIO,
     upgrade::SCENARIO,
     upgrade::every_feature::SCENARIO,
     docker::joint_upgrade::SCENARIO,

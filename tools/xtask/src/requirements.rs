@@ -17,7 +17,12 @@ const REDIS: Needed = ("redis-server", "redis-server", "moves with its address")
 const NEEDED_FOR_HTTP: &[Needed] = &[("nginx", "nginx", "serves HTTP"), ("wrk", "wrk", "calls it")];
 
 /// The scenarios about upgrades that need only weaved and weavectl of the last release
-const UPGRADES_FROM_LATEST: [&str; 3] = ["upgrade-of-flows", "upgrade-steering", "upgrade-policy-labels"];
+const UPGRADES_FROM_LATEST: [&str; 4] = [
+    "upgrade-undone-with-routes",
+    "upgrade-of-flows",
+    "upgrade-steering",
+    "upgrade-policy-labels",
+];
 
 /// Provides the downloads of the default run, which need no build of the lab to be known
 pub(crate) fn download_usual() -> Result<()> {
