@@ -112,15 +112,6 @@ fn report_takeovers(removed: &[RemovedPeer], former_owners: &[AddressOwner], dae
 
 /// Returns a warning if no other host would hear that this one gives its addresses away
 pub(crate) fn warning_before_reset(daemon: &Daemon) -> Option<String> {
-    // The addresses of a clone are those of the original, which goes on under the same peer name.
-    let is_clone = daemon.call(&routes::FULL_STATUS).is_ok_and(|status| {
-        status
-            .found()
-            .any(|problem| problem.code == api::catalog::DUPLICATE_PEER_NAME.id)
-    });
-    if is_clone {
-        return None;
-    }
     let ipam = daemon.call(&routes::IPAM).ok()?;
     let own = ipam.owners.iter().find(|owner| owner.own)?;
     let heirs = ipam.owners.iter().filter(|owner| !owner.own && owner.reachable);
@@ -130,7 +121,15 @@ pub(crate) fn warning_before_reset(daemon: &Daemon) -> Option<String> {
         heirs.take(ASKED_HEIRS).map(|owner| owner.peer.clone()),
     );
     let is_heard = answers.iter().any(|(_peer, answer)| answer.is_ok());
-    (ipam.owners.len() > 1 && !is_heard).then(|| format!(
+    // The addresses of a clone are those of the original, which goes on under the same peer name.
+    let is_clone = || {
+        daemon.call(&routes::FULL_STATUS).is_ok_and(|status| {
+            status
+                .found()
+                .any(|problem| problem.code == api::catalog::DUPLICATE_PEER_NAME.id)
+        })
+    };
+    (ipam.owners.len() > 1 && !is_heard && !is_clone()).then(|| format!(
             "no other host was reachable to take over the {} addresses of this one; if the network goes on, run \
              'weavectl rmpeer {}' on one of its hosts",
             own.addresses, own.peer.name))

@@ -119,9 +119,10 @@ fn alone(connections: &[Connection]) -> Option<CodedProblem> {
 /// Returns the address and the cause, if this host has refused the connection
 fn refusal(connection: &Connection) -> Option<String> {
     let error = connection.error.as_ref()?;
-    let is_refused = !connection.outbound && connection.state == ConnectionState::Failed;
     // The port changes with each attempt, and would make the problem a new one.
-    is_refused.then(|| format!("this host has refused {}: {error}", connection.address.host))
+    connection
+        .is_refused()
+        .then(|| format!("this host has refused {}: {error}", connection.address.host))
 }
 
 /// Returns the problem of a host without targets, to which none of the other hosts connects
@@ -132,8 +133,11 @@ fn deserted(
     now: Instant,
 ) -> Option<CodedProblem> {
     let advice = "run weavectl check there, or weavectl rmpeer for a host that is gone";
-    // A refused host has not proved its name, but is most likely one of the missing ones, so waiting would not help.
-    let advice = refusal.unwrap_or_else(|| plane.restart_timers.advice_or_wait(advice, now).to_owned());
+    // A refused host is most likely one of the missing ones, so waiting would not help. But it may be a stranger.
+    let advice = match refusal {
+        Some(refusal) => format!("{refusal}; for any other missing host, {advice}"),
+        None => plane.restart_timers.advice_or_wait(advice, now).to_owned(),
+    };
     let lost = ipam.unreachable().count();
     let names: Vec<&str> = ipam
         .unreachable()

@@ -74,6 +74,11 @@ impl Connection {
         self.outbound && matches!(self.state, ConnectionState::Failed)
     }
 
+    /// Returns true for a recent attempt of another host that this one has refused
+    pub const fn is_refused(&self) -> bool {
+        !self.outbound && matches!(self.state, ConnectionState::Failed)
+    }
+
     /// Returns the loss on the path that carries frames
     pub fn loss_in_use(&self) -> Option<Loss> {
         self.loss.get(&self.path?).copied()

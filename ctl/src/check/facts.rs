@@ -214,17 +214,17 @@ impl Facts {
         }
     }
 
-    /// Returns the reasons of failed handshakes with their counts, but only while this host refuses another one
+    /// Returns the reasons of failed handshakes with their counts, but only while some connection passes `still_fails`
     ///
-    /// The counters last until weaved restarts, whereas the cure is often applied on the other host. A failing dial
-    /// does not count: its peer may just be down, and the check of that connection names the present cause.
-    pub(super) fn unresolved_handshake_failures(&self) -> impl Iterator<Item = (HandshakeFailure, u64)> {
-        let is_refused =
-            |connection: &Connection| !connection.outbound && connection.state == ConnectionState::Failed;
-        let refuses_a_host = self.connections.iter().any(is_refused);
+    /// The counters last until weaved restarts, whereas the cure is often applied on the other host.
+    pub(super) fn handshake_failures_while(
+        &self,
+        still_fails: fn(&Connection) -> bool,
+    ) -> impl Iterator<Item = (HandshakeFailure, u64)> {
+        let is_unresolved = self.connections.iter().any(still_fails);
         self.status
             .iter()
-            .filter(move |_status| refuses_a_host)
+            .filter(move |_status| is_unresolved)
             .flat_map(|status| &status.router.handshake_failures)
             .map(|(failure, count)| (*failure, *count))
             .filter(|(_failure, count)| *count > 0)

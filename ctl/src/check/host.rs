@@ -163,8 +163,9 @@ fn machine_id(facts: &Facts) -> Check {
         .problems
         .iter()
         .any(|problem| problem.code == api::catalog::DUPLICATE_PEER_NAME.id);
+    // A failing dial is too little evidence to advise a reset: its peer may just be down.
     let refuses_a_clone = facts
-        .unresolved_handshake_failures()
+        .handshake_failures_while(api::Connection::is_refused)
         .any(|(failure, _count)| failure == api::HandshakeFailure::NameCollision);
     match (
         is_refused_as_clone || refuses_a_clone,

@@ -195,7 +195,9 @@ fn mtu(facts: &Facts, connection: &Connection) -> Check {
 /// Returns a warning for each reason that may still keep a host from joining
 fn handshakes(facts: &Facts) -> Vec<Check> {
     let checks = facts
-        .unresolved_handshake_failures()
+        .handshake_failures_while(|connection| {
+            connection.is_refused() || connection.state == ConnectionState::Retrying
+        })
         .filter_map(|(failure, count)| {
             let text = match failure {
                 HandshakeFailure::WrongPassword => "the passwords differ: give all hosts the same one",

@@ -195,7 +195,7 @@ fn each_fault_has_its_check() {
 }
 
 #[test]
-fn failed_handshakes_count_only_while_a_host_is_refused() {
+fn failed_handshakes_count_only_while_a_connection_fails() {
     for (failure, id, outcome) in [
         (
             api::HandshakeFailure::NameCollision,
@@ -210,7 +210,7 @@ fn failed_handshakes_count_only_while_a_host_is_refused() {
     ] {
         for (outbound, state, is_reported) in [
             (false, "failed", true),
-            (true, "retrying", false),
+            (true, "retrying", outcome == Outcome::Warning),
             (false, "reconnecting", false),
             (false, "established", false),
             // This host's own address among its targets
