@@ -56,11 +56,6 @@ fn on_request(lab: &mut Lab) -> Result<()> {
         cluster.wait_for_network()?;
         wait_for_old_pods(&cluster)
     };
-    let addresses_of = |pod: &str| {
-        cluster.sh(&format!(
-            "kubectl get pod {pod} --output jsonpath={{.status.podIPs[*].ip}}"
-        ))
-    };
     cluster.sh(
         "helm template $PACKAGING/chart --namespace kube-system --set ipv6Prefix=none | kubectl apply \
          --filename -",
@@ -69,9 +64,10 @@ fn on_request(lab: &mut Lab) -> Result<()> {
     set("WEAVE_IPV6_PREFIX-")?;
     super::wait_for_event(&cluster, "WeaveOnlyIPv4", "WEAVE_IPV6_PREFIX=auto")?;
     let [old, _other] = two_pods(&cluster, ["old", "other"])?;
+    let addresses = super::published_addresses(&cluster, "old")?;
     ensure!(
-        addresses_of("old")? == old.address.to_string(),
-        "a pod has IPv6 without a request"
+        addresses == old.address.to_string(),
+        "without a request for IPv6, a pod has {addresses}"
     );
 
     set("WEAVE_IPV6_PREFIX=auto")?;
@@ -79,7 +75,7 @@ fn on_request(lab: &mut Lab) -> Result<()> {
     cluster.sh("kubectl delete pod old --now")?;
     cluster.apply_all(&[sleeper("new", &cluster.nodes[0])])?;
     let new = cluster.pod("new")?.address;
-    let addresses = addresses_of("new")?;
+    let addresses = super::published_addresses(&cluster, "new")?;
     ensure!(
         addresses == format!("{new} {}", IpVersion::V6.of(new)),
         "a new pod has {addresses}"

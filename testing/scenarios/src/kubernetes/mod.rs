@@ -95,6 +95,12 @@ fn two_pods(cluster: &Cluster, [first, second]: [&str; 2]) -> Result<[Pod; 2]> {
     Ok(pods)
 }
 
+/// Waits for the addresses in the status of a pod; kubelet may publish them after the pod has begun to run
+fn published_addresses(cluster: &Cluster, pod: &str) -> Result<String> {
+    let script = format!("kubectl get pod {pod} --output 'jsonpath={{.status.podIPs[*].ip}}' | grep .");
+    Ok(cluster.wait(&script)?.trim_end().to_owned())
+}
+
 /// Runs kubectl in the namespace of the DaemonSet
 fn kubectl(cluster: &Cluster, line: &str) -> Result<String> {
     cluster.sh(&format!("kubectl --namespace kube-system {line}"))
