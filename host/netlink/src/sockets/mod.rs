@@ -129,12 +129,13 @@ impl Found {
 }
 
 fn role_of(message: &[u8], state: u8) -> Option<Role> {
-    // In the other states the socket has a FIN, which takes a sequence number as a SYN does.
-    if ![TCP_ESTABLISHED, TCP_CLOSE_WAIT].contains(&state) {
-        return None;
-    }
+    let is_closing = [TCP_FIN_WAIT1, TCP_FIN_WAIT2, TCP_LAST_ACK].contains(&state);
     let info = attribute(message.get(MESSAGE_BYTES..)?, INET_DIAG_INFO.into())?;
-    Role::read(info, u32::from_ne_bytes(bytes(message, IDIAG_WQUEUE)?))
+    Role::read(
+        info,
+        u32::from_ne_bytes(bytes(message, IDIAG_WQUEUE)?),
+        is_closing,
+    )
 }
 
 fn bytes<const N: usize>(source: &[u8], at: usize) -> Option<[u8; N]> {
@@ -191,8 +192,9 @@ mod tests {
     fn a_send_that_fails_locally_changes_no_role() {
         testkit::isolated(|| async {
             testkit::sh("ip link set lo up; ip address add 192.0.2.1 dev lo");
+            testkit::sh("echo 2000 3000 >/proc/sys/net/ipv4/ip_local_port_range");
             for length in [1, 2, 1000] {
-                let mut ends = without_listener("192.0.2.1:80");
+                let mut ends = without_listener("192.0.2.1:40000");
                 let mut message = vec![0; length];
                 testkit::sh("ip address del 192.0.2.1/32 dev lo");
                 for end in &mut ends {
@@ -209,9 +211,9 @@ mod tests {
 
     #[test]
     #[cfg_attr(not(has_root), ignore = "needs root")]
-    fn a_half_closed_connection_is_judged_by_the_ports_of_its_namespace() {
+    fn a_fin_changes_no_role_whatever_the_ports_are() {
         testkit::isolated(|| async {
-            testkit::sh("ip link set lo up; echo 2000 3000 >/proc/sys/net/ipv4/ip_local_port_range");
+            testkit::sh("ip link set lo up");
             for closing in 0..2 {
                 let ends = without_listener("127.0.0.1:40000");
                 ends[closing].shutdown(Shutdown::Write).unwrap();
