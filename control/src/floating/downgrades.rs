@@ -1,6 +1,6 @@
 //! Hosts that have gone back to an earlier release without ending their routes and reservations.
 //!
-//! Such a release neither serves nor withdraws them, and cannot report that, so the other hosts do.
+//! Such a release neither serves nor withdraws them, and cannot report that, so its neighbors do.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -18,7 +18,7 @@ const ARRIVAL: Duration = Duration::from_secs(20);
 pub(super) type Runs = BTreeMap<(PeerName, u64), Instant>;
 
 impl ControlPlane {
-    /// Notes the present run of each host that has a route or a reservation
+    /// Notes the present run of each neighbor that has a route or a reservation
     pub(super) fn follow_runs(&mut self, now: Instant) {
         let state = &mut self.floating;
         let routers = state.offers.routes.values().flat_map(BTreeMap::keys).copied();
@@ -27,8 +27,12 @@ impl ControlPlane {
             .all()
             .filter(|(name, _address, _entry)| !is_next_hop(name))
             .map(|(_name, _address, entry)| entry.host);
+        // The sections of any other host may just be stuck behind a relay of an earlier release.
+        let own = self.topology.peers.get(&self.config.name);
+        let is_neighbor = |host: &PeerName| own.is_some_and(|own| own.connections.get(*host).is_some());
         state.runs = BTreeSet::from_iter(routers.chain(keepers))
             .into_iter()
+            .filter(is_neighbor)
             .filter_map(|host| Some((host, self.topology.peers.get(&host)?.epoch)))
             .map(|run| (run, state.runs.get(&run).copied().unwrap_or(now)))
             .collect();

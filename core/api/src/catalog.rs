@@ -174,7 +174,7 @@ catalog! {
     ROUTER_FAULT = "router_fault", Warning, LocalNetwork, probe: false, "routing.md",
         "This host cannot serve a route that it advertises.",
         "Remove the cause in the message, or run `weavectl route withdraw`.";
-    DOWNGRADE_INCOMPLETE = "downgrade_incomplete", Error, LocalNetwork, probe: false, "upgrading.md",
+    DOWNGRADE_INCOMPLETE = "downgrade_incomplete", Error, Unknown, probe: false, "upgrading.md",
         "A host went back to an earlier release while it had routes or reservations.",
         "Upgrade it again, and end them before you go back.";
     NETWORK_CONFLICT = "network_conflict", Error, AddressConflict, probe: false, "networks.md",

@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use lab::requirement::Kernel;
 use lab::topology::{ETHERNET, Host, Lab};
 use lab::wait::{PATIENCE, wait_until};
-use lab::weave::{Launch, Version, launch_mesh, usual_path};
+use lab::weave::{Launch, Version, usual_path};
 
 use super::{ctl, wait_listed};
 use crate::faults::reports::full_status;
@@ -27,14 +27,20 @@ const LAN: &str = "192.168.102.0/24";
 const REPORT_DELAY: Duration = Duration::from_secs(25);
 
 fn act(lab: &mut Lab) -> Result<()> {
-    let [router, keeper, witness, server] =
-        lab.hosts_on_segment(["router", "keeper", "witness", "server"])?;
+    let [router, keeper, witness, far, server] =
+        lab.hosts_on_segment(["router", "keeper", "witness", "far", "server"])?;
     lab.segment(&[&router, &server], ETHERNET)?;
     router.namespace().sysctl("ipv4/ip_forward", "1")?;
-    launch_mesh(&[&router, &keeper, &witness], &Launch::plain(), usual_path())?;
+    // The host `far` hears of the others only through the keeper.
+    let launch = Launch::plain().flag("--no-discovery");
+    witness.launch(&launch)?;
+    for (host, peer) in [(&router, &witness), (&keeper, &witness), (&far, &keeper)] {
+        host.launch(&launch.clone().peer(peer.address()?))?;
+        host.wait_path(peer, usual_path(), PATIENCE)?;
+    }
     ctl(&router, &format!("route advertise {LAN}"))?;
     ctl(&keeper, "ipam reserve db")?;
-    wait_listed(&witness, "route ls", |routes| routes.len() == 1)?;
+    wait_listed(&far, "route ls", |routes| routes.len() == 1)?;
     wait_listed(&witness, "ipam reservations", |reservations| {
         reservations.len() == 1
     })?;
@@ -47,6 +53,10 @@ fn act(lab: &mut Lab) -> Result<()> {
     replace(&keeper, EARLIER)?;
     wait_reported(&witness, &["keeper", "router"])?;
     replace(&router, Version::This)?;
+    // The keeper does not relay the router's new sections. Its own restart makes its report the later one.
+    replace(&keeper, EARLIER)?;
+    wait_reported(&far, &[])?;
+    wait_reported(&far, &["keeper"])?;
     replace(&keeper, Version::This)?;
     wait_reported(&witness, &[])?;
 
