@@ -30,7 +30,8 @@ impl Reporter {
             histories = continued;
             self.host_leg.audit_forwarding().await;
 
-            let of_switch = self.datapath.status().await.map(|(_datapath, drops)| drops);
+            // The status would dump all flows each time, and no flow counts the drops of a queue.
+            let of_switch = self.datapath.known_drops().await;
             let own = self.own_drops(of_switch.unwrap_or_default());
             let lasting = drop_trends.lasting(self.queue_drops().await, &own);
             let warnings = self.drop_warnings(lasting).await;

@@ -168,6 +168,11 @@ pub trait Backend: Debug + Display + Send + Sync {
     /// Returns the type and statistics of the switch, and the number of drops by reason
     fn status(&self) -> Reply<'_, (api::Datapath, BTreeMap<DropReason, u64>)>;
 
+    /// Returns the drops of [`Self::status`] without reading any flow, so those that flows count may be outdated
+    fn known_drops(&self) -> Reply<'_, BTreeMap<DropReason, u64>> {
+        Box::pin(async { Ok(self.status().await?.1) })
+    }
+
     /// Returns none: the accelerator belongs to [`crate::Datapath`]
     fn accelerator(&self) -> Option<api::AcceleratorStatus> {
         None

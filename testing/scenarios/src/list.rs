@@ -301,6 +301,7 @@ const DATAPATH: &[Scenario] = &[
     crate::moves::routes::ENCRYPTED,
     crate::moves::surroundings::SCENARIO,
     crate::datapath::many::SCENARIO,
+    crate::datapath::idle::SCENARIO,
     bridge::ONE_HOST,
 ];
 

@@ -140,6 +140,15 @@ impl OpenVSwitch {
         })
     }
 
+    /// Adds the heartbeats that have not reached the thread to the drops that it has counted
+    fn with_unsent_heartbeats(&self, mut drops: BTreeMap<DropReason, u64>) -> BTreeMap<DropReason, u64> {
+        let unsent = self.signals.unsent_heartbeats.load(Ordering::Relaxed);
+        if unsent > 0 {
+            drops.insert(DropReason::FastdpHeartbeatNotSent, unsent);
+        }
+        drops
+    }
+
     /// Returns the flows that `keeps` selects
     async fn dump(&self, keeps: fn(&Flow) -> bool) -> Result<FlowDump, api::ApiError> {
         let (datapath, mut dump) = self.request(|worker, _now| Ok(worker.empty_dump())).await?;
@@ -288,11 +297,7 @@ impl Backend for OpenVSwitch {
             // Without statistics while the datapath is missing, which the status reports as a problem of its own.
             let status = self
                 .request_with_counters(STATUS_AGE, |worker, _now| Ok(worker.status().unwrap_or_default()));
-            let (stats, mut drops) = status.await?;
-            let unsent = self.signals.unsent_heartbeats.load(Ordering::Relaxed);
-            if unsent > 0 {
-                drops.insert(DropReason::FastdpHeartbeatNotSent, unsent);
-            }
+            let (stats, drops) = status.await?;
             let datapath = api::Datapath::Fastdp {
                 name: self.context.config.name.clone(),
                 dispatch: Dispatch::PerPort {
@@ -300,7 +305,14 @@ impl Backend for OpenVSwitch {
                 },
                 stats,
             };
-            Ok((datapath, drops))
+            Ok((datapath, self.with_unsent_heartbeats(drops)))
+        })
+    }
+
+    fn known_drops(&self) -> Reply<'_, BTreeMap<DropReason, u64>> {
+        Box::pin(async {
+            let (_stats, drops) = self.request(|worker, _now| worker.status()).await?;
+            Ok(self.with_unsent_heartbeats(drops))
         })
     }
 

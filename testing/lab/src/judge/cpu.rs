@@ -1,6 +1,7 @@
 //! CPU time of a process, from the kernel.
 
 use std::fs;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
@@ -32,13 +33,28 @@ pub fn time_of_first_thread(pid: i32) -> Result<Duration> {
 /// Returns the CPU time of the thread of weaved that runs the control plane: tokio's worker
 pub fn time_of_control_thread(pid: i32) -> Result<Duration> {
     // The list is in the order of creation, and later threads of tokio run blocking calls.
+    let thread = first_thread_named(pid, "tokio")?;
+    time_in(&format!("{}/stat", thread.display()), OWN)
+}
+
+/// Returns how often the thread with this name has gone to sleep
+pub fn sleeps_of_thread(pid: i32, name: &str) -> Result<u64> {
+    let status = fs::read_to_string(first_thread_named(pid, name)?.join("status"))?;
+    let count = status
+        .lines()
+        .find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"));
+    Ok(count.context("no count of context switches")?.trim().parse()?)
+}
+
+/// Returns the directory of the first thread whose name has this beginning
+fn first_thread_named(pid: i32, beginning: &str) -> Result<PathBuf> {
     for thread in fs::read_dir(format!("/proc/{pid}/task"))? {
         let thread = thread?.path();
-        if fs::read_to_string(thread.join("comm")).is_ok_and(|name| name.starts_with("tokio")) {
-            return time_in(&format!("{}/stat", thread.display()), OWN);
+        if fs::read_to_string(thread.join("comm")).is_ok_and(|name| name.starts_with(beginning)) {
+            return Ok(thread);
         }
     }
-    bail!("process {pid} has no thread of tokio")
+    bail!("process {pid} has no thread named {beginning}")
 }
 
 /// Returns the state of a process: `R` while it runs or waits for a CPU, `S` while it sleeps, and so on

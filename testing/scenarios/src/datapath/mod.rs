@@ -1,6 +1,7 @@
 //! The stages of the Open vSwitch datapath, judged by packets and by `ovs-dpctl`.
 
 pub(crate) mod echo_checks;
+pub(crate) mod idle;
 pub(crate) mod many;
 mod nodes;
 pub(crate) mod services;
