@@ -139,7 +139,6 @@ metadata:
 spec:
   selector:
     matchLabels: {name: weave-net}
-  minReadySeconds: 5
   # With maxSurge, the new pod of a node starts beside the old one, and takes over from it.
   updateStrategy: {{ toJson (eq $strategy.type "OnDelete" | ternary (pick $strategy "type") $strategy) }}
   template:
@@ -191,6 +190,9 @@ spec:
           readinessProbe:
             exec: {command: [weave-kube, ready]}
             periodSeconds: 5
+            # An update waits for a second success. It can stall with minReadySeconds: with maxSurge, the controller
+            # does not wake again for a pod that becomes ready while the timer of another pod runs.
+            successThreshold: 2
             timeoutSeconds: 10
           livenessProbe:
             exec: {command: [weave-kube, alive]}

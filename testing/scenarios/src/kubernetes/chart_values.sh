@@ -28,3 +28,6 @@ render --set podMonitor.enabled=true | grep -F 'job, replacement: weave}'
 render --set move=null,podMonitor=null,tolerations=null,updateStrategy=null,priorityClassName=null >values.yaml
 kubectl apply --dry-run=server --filename values.yaml
 for wanted in '"operator":"Exists"' '"maxSurge":"10%"' system-node-critical; do grep -F "$wanted" values.yaml; done
+
+# Beside maxSurge, this field can stall an update whose pods become ready a few seconds apart.
+[ "$(render | grep -c '^ *minReadySeconds:')" = 0 ]
