@@ -1,6 +1,6 @@
 //! Hosts that have gone back to an earlier release without ending their routes and reservations.
 //!
-//! Such a release neither serves nor withdraws them, and cannot report that, so its neighbors do.
+//! An earlier release neither serves nor withdraws them, and cannot report that, so its neighbors do.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};

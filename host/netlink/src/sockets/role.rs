@@ -1,4 +1,4 @@
-//! Whether a TCP socket without a listener has opened or accepted its connection.
+//! The role of a TCP socket without a listener: it has either opened or accepted its connection.
 //!
 //! The kernel does not say so. But a client counts its SYN among the acknowledged bytes, and a server does not.
 
@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 
 use super::bytes;
 
-/// What the counters of a socket tell about it
+/// The role that the counters of a socket suggest
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Role {
     Client,
