@@ -93,6 +93,29 @@ pub struct PodDescription {
     pub refusal: Option<String>,
 }
 
+/// A question of weaved about a pod that is starting, and weave-kube's answer
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct PodLookup {
+    /// The number of the question in this run of weaved
+    pub id: u64,
+    /// Namespace and name
+    pub pod: String,
+    /// In an answer, the pod; absent if the API server has none of this name
+    pub description: Option<PodDescription>,
+}
+
+impl PodLookup {
+    /// Returns a question
+    pub const fn new(id: u64, pod: String) -> Self {
+        Self {
+            id,
+            pod,
+            description: None,
+        }
+    }
+}
+
 impl Reservation {
     /// Returns a free reservation
     pub const fn new(name: String, address: Ipv4Network, mac: Mac, host: PeerRef) -> Self {

@@ -21,6 +21,7 @@ mod locks;
 mod naming;
 mod nested_subnets;
 mod pod_descriptions;
+mod pod_lookups;
 mod podman_names;
 mod pods;
 mod record;

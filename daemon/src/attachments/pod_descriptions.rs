@@ -9,8 +9,9 @@ use store::{Slot, Store, StoreError};
 use tokio::sync::watch;
 
 use super::Attachments;
+use super::pod_lookups::PodLookups;
 
-/// kubelet and weave-kube hear of a pod at the same time, but a static pod starts also without the API server
+/// A static pod starts also without the API server, when weave-kube can tell nothing about it
 const WAIT_FOR_POD: Duration = Duration::from_secs(1);
 const WAIT_FOR_FIRST_LIST: Duration = Duration::from_secs(5);
 
@@ -21,6 +22,7 @@ pub(super) struct PodDescriptions {
     /// An earlier run has got them
     were_known: bool,
     all: watch::Sender<ByName>,
+    lookups: PodLookups,
 }
 
 impl PodDescriptions {
@@ -28,6 +30,7 @@ impl PodDescriptions {
         Ok(Self {
             were_known: store.value(Slot::DESCRIBED_PODS)?.unwrap_or(false),
             all: watch::Sender::default(),
+            lookups: PodLookups::default(),
         })
     }
 
@@ -43,9 +46,30 @@ impl PodDescriptions {
         )
         .cloned()
     }
+
+    /// Waits until a list of weave-kube has the pod
+    async fn await_listed(&self, pod: &str, uid: Option<&str>) -> Option<PodDescription> {
+        let mut all = self.all.subscribe();
+        let known = all.wait_for(|all| find(all, pod, uid).is_some()).await.ok()?;
+        find(&known, pod, uid).cloned()
+    }
+
+    /// Has weave-kube read the pod from the API server
+    async fn look_up(&self, pod: &str, uid: Option<&str>) -> Option<PodDescription> {
+        let found = self.lookups.ask(pod).await.filter(|found| has_uid(found, uid))?;
+        // Routes select the pod by these labels from its first packet on.
+        self.all.send_modify(|all| {
+            all.get_or_insert_default().insert(pod.to_owned(), found.clone());
+        });
+        Some(found)
+    }
 }
 
 impl Attachments {
+    pub(crate) fn pod_lookups(&self) -> &PodLookups {
+        &self.0.pods.lookups
+    }
+
     pub(crate) async fn describe_pods(&self, pods: Vec<PodDescription>) {
         let inner = &*self.0;
         if !inner.pods.are_expected() {
@@ -70,17 +94,21 @@ impl Attachments {
 
     /// Returns the description of a pod that starts
     pub(crate) async fn await_pod(&self, pod: &str, uid: Option<&str>) -> Option<PodDescription> {
-        let mut all = self.0.pods.are_expected().then(|| self.0.pods.all.subscribe())?;
-        let patience = if all.borrow().is_some() {
-            WAIT_FOR_POD
-        } else {
-            WAIT_FOR_FIRST_LIST
-        };
-        let known = tokio::time::timeout(patience, all.wait_for(|all| find(all, pod, uid).is_some()))
-            .await
-            .ok()?
-            .ok()?;
-        find(&known, pod, uid).cloned()
+        let pods = &self.0.pods;
+        if !pods.are_expected() {
+            return None;
+        }
+        if pods.all.borrow().is_none() {
+            let listed = tokio::time::timeout(WAIT_FOR_FIRST_LIST, pods.await_listed(pod, uid));
+            return listed.await.ok()?;
+        }
+        tokio::select! {
+            // A pod that is already listed costs the API server no request.
+            biased;
+            listed = pods.await_listed(pod, uid) => listed,
+            found = pods.look_up(pod, uid) => found,
+            () = tokio::time::sleep(WAIT_FOR_POD) => None,
+        }
     }
 
     /// Returns the labels by which routes select a pod
@@ -120,7 +148,10 @@ impl Attachments {
 pub(crate) const POD_INTERFACE: &str = "eth0";
 
 fn find<'a>(all: &'a ByName, pod: &str, uid: Option<&str>) -> Option<&'a PodDescription> {
-    all.as_ref()?
-        .get(pod)
-        .filter(|found| uid.is_none_or(|uid| found.uid == uid))
+    all.as_ref()?.get(pod).filter(|found| has_uid(found, uid))
+}
+
+/// Returns true also if the runtime has told no uid
+fn has_uid(description: &PodDescription, uid: Option<&str>) -> bool {
+    uid.is_none_or(|uid| description.uid == uid)
 }

@@ -1,6 +1,7 @@
 //! The annotations by which pods ask for reserved addresses, and Nodes advertise routes.
 
 mod collector;
+mod lookups;
 pub(crate) mod pods;
 mod routes;
 

@@ -16,7 +16,7 @@ use kube::runtime::{WatchStreamExt as _, watcher};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use super::{ADDRESS_RANGES, IP_ADDRESS, KEEP_ADDRESS, STATEFUL_SET, value};
+use super::{ADDRESS_RANGES, IP_ADDRESS, KEEP_ADDRESS, STATEFUL_SET, lookups, value};
 use crate::Agent;
 use crate::api_server::{self, WATCH_TIMEOUT};
 use crate::pod_list::ListedPod;
@@ -24,7 +24,7 @@ use crate::policies::MIRROR;
 
 /// Pause before the list is sent again, for a changed Namespace or a pod that has started meanwhile
 const REFRESH: Duration = Duration::from_secs(10);
-const RETRY: Duration = Duration::from_millis(200);
+pub(super) const RETRY: Duration = Duration::from_millis(200);
 
 /// weaved waits only a second for a pod, and must get a refusal in that time if it cannot get the permission
 const NAMESPACE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -36,6 +36,7 @@ pub(crate) async fn run(agent: &Agent, api: kube::Client) -> Infallible {
     tokio::select! {
         never = follow(&agent.settings.node, &api, &pods) => never,
         never = send(agent, &api, pods.subscribe()) => never,
+        never = lookups::run(agent, &api) => never,
     }
 }
 
@@ -104,7 +105,7 @@ async fn send(agent: &Agent, api: &kube::Client, mut pods: watch::Receiver<Optio
 }
 
 /// Replaces the address of a pod with a refusal, unless its Namespace allows it
-async fn authorize(pod: &mut PodDescription, api: &kube::Client) {
+pub(super) async fn authorize(pod: &mut PodDescription, api: &kube::Client) {
     let Some((address, (namespace, _name))) = pod.address.zip(pod.pod.split_once('/')) else {
         return;
     };

@@ -1,7 +1,9 @@
 //! The requests that make and end reservations, also by the annotations of a pod.
 
+use std::time::Duration;
+
 use api::{
-    AddressSpec, AddressSpecs, ApiError, ErrorKind, InterfaceRequest, PodDescription, Reservation,
+    AddressSpec, AddressSpecs, ApiError, ErrorKind, InterfaceRequest, PodDescription, PodLookup, Reservation,
     ReservationRequest,
 };
 use control::ControlPlane;
@@ -10,7 +12,11 @@ use ipnetwork::{IpNetwork, Ipv4Network};
 
 use super::App;
 use crate::attachments::POD_INTERFACE;
+use crate::driver::client_disconnect;
 use crate::driver::control_client::passing_id;
+
+/// Longest wait for a question about a pod; it is below the time limit of a client
+const WAIT_FOR_QUESTIONS: Duration = Duration::from_secs(5);
 
 impl App {
     pub(crate) async fn reservations(&self) -> Result<Vec<Reservation>, ApiError> {
@@ -87,6 +93,21 @@ impl App {
             .change(move |plane, now| plane.release_reservation(&name, now))
             .await?;
         self.stored().await
+    }
+
+    /// Takes weave-kube's answers about starting pods, and waits for the next questions
+    pub(crate) async fn exchange_pod_lookups(&self, answers: Vec<PodLookup>) -> Vec<PodLookup> {
+        let lookups = self.attachments.pod_lookups();
+        lookups.answer(answers);
+        tokio::select! {
+            // An agent that has ended must not take the questions from its successor.
+            biased;
+            () = client_disconnect::disconnected() => Vec::new(),
+            // The server completes each request before weaved ends.
+            () = self.shutdown.token().cancelled() => Vec::new(),
+            questions = lookups.next_questions() => questions,
+            () = tokio::time::sleep(WAIT_FOR_QUESTIONS) => Vec::new(),
+        }
     }
 
     /// Gives the request of a pod the address of its annotations, and checks its claims

@@ -7,6 +7,7 @@ use lab::requirement::Kernel;
 use lab::topology::Lab;
 use serde_json::json;
 
+use super::nodes::CALL;
 use super::{
     LIMIT, install, kubectl, page, two_pods, wait_for_event, wait_for_old_pods, wait_reach, web_service,
 };
@@ -31,6 +32,7 @@ pub(crate) const EGRESS: Scenario = Scenario::new(
 .within(LIMIT);
 
 const FIXED_ADDRESS: &str = "10.32.5.7";
+const UNSEEN_ADDRESS: &str = "10.32.5.8";
 const EGRESS_ADDRESS: &str = "192.168.101.100";
 
 const DATABASE: &str = r#"
@@ -52,6 +54,7 @@ fn reservations(lab: &mut Lab) -> Result<()> {
     let [client, _other] = two_pods(&cluster, ["web", "other"])?;
     cluster.ctl(&cluster.nodes[0], "ipam reserve default/by-hand")?;
     guards_fixed_address(&cluster, &client).context("a fixed address")?;
+    gives_address_ahead_of_watch(&cluster).context("a pod that the watch has not shown")?;
     keeps_address(&cluster, &client).context("a drain")?;
 
     // The StatefulSet owns its address also while it has no pod.
@@ -78,6 +81,26 @@ fn guards_fixed_address(cluster: &Cluster, client: &Pod) -> Result<()> {
         fixed.address
     );
     wait_reach(client, &fixed)
+}
+
+/// A pod that no scheduler takes is in no node's watch, like one that a late watch has yet to show
+fn gives_address_ahead_of_watch(cluster: &Cluster) -> Result<()> {
+    let node = &cluster.nodes[0];
+    let mut pod = sleeper("unseen", node);
+    pod["metadata"]["annotations"] = json!({"weave.works/ip-address": UNSEEN_ADDRESS});
+    pod["spec"]["schedulerName"] = json!("none");
+    cluster.apply_all(&[pod])?;
+    node.sh("ip netns add added")?;
+    let arguments = "CNI_ARGS='K8S_POD_NAMESPACE=default;K8S_POD_NAME=unseen'";
+    // On a busy machine, the answer of the API server can come too late for one start.
+    wait_output(UNSEEN_ADDRESS, || {
+        node.sh(&format!(
+            "export {arguments} CNI_COMMAND=ADD; {CALL} >/dev/null
+            ip -n added -4 -brief address show eth0 | grep -oE '[0-9.]+/' | tr -d /
+            export CNI_COMMAND=DEL; {CALL}"
+        ))
+    })?;
+    cluster.sh("kubectl delete pod unseen").map(drop)
 }
 
 fn keeps_address(cluster: &Cluster, client: &Pod) -> Result<()> {

@@ -28,7 +28,7 @@ pub(crate) const WITHOUT_API: Scenario = Scenario::new(
 .within(LIMIT);
 
 /// Calls our plugin as the runtime would, which starts no pod without the API server
-const CALL: &str = r#"echo '{"cniVersion": "1.0.0", "name": "weave"}' \
+pub(super) const CALL: &str = r#"echo '{"cniVersion": "1.0.0", "name": "weave"}' \
     | CNI_CONTAINERID=added CNI_NETNS=/run/netns/added CNI_IFNAME=eth0 /opt/cni/bin/weave-cni"#;
 
 fn replaced(lab: &mut Lab) -> Result<()> {

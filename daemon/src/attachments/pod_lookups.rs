@@ -1,0 +1,146 @@
+//! Questions to weave-kube about pods that start before its watch has shown them.
+//!
+//! weave-kube has no socket, so it fetches the questions with a request that waits for them.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use api::{PodDescription, PodLookup};
+use tokio::sync::{Notify, oneshot};
+
+#[derive(Debug, Default)]
+pub(crate) struct PodLookups {
+    questions: Mutex<Questions>,
+    asked: Notify,
+}
+
+#[derive(Debug, Default)]
+struct Questions {
+    last_id: u64,
+    open: BTreeMap<u64, Question>,
+}
+
+#[derive(Debug)]
+struct Question {
+    /// Namespace and name
+    pod: String,
+    is_fetched: bool,
+    answer: oneshot::Sender<Option<PodDescription>>,
+}
+
+impl PodLookups {
+    /// Returns what the API server has under this name; waits forever if no answer comes
+    pub(super) async fn ask(&self, pod: &str) -> Option<PodDescription> {
+        let (answer, answered) = oneshot::channel();
+        {
+            let mut questions = self.open_questions();
+            questions.last_id += 1;
+            let id = questions.last_id;
+            let question = Question {
+                pod: pod.to_owned(),
+                is_fetched: false,
+                answer,
+            };
+            questions.open.insert(id, question);
+        }
+        self.asked.notify_waiters();
+        // A question loses its sender only with an answer, or after this future has been dropped.
+        answered.await.unwrap_or_default()
+    }
+
+    /// Passes answers to the pods that still wait for them
+    pub(crate) fn answer(&self, answers: Vec<PodLookup>) {
+        let mut questions = self.open_questions();
+        for lookup in answers {
+            // An answer to an earlier run of weaved can have the id of a question about another pod.
+            if let Entry::Occupied(question) = questions.open.entry(lookup.id)
+                && question.get().pod == lookup.pod
+            {
+                let _has_stopped_waiting = question.remove().answer.send(lookup.description);
+            }
+        }
+    }
+
+    /// Waits for questions, and returns each one only once
+    pub(crate) async fn next_questions(&self) -> Vec<PodLookup> {
+        loop {
+            let asked = self.asked.notified();
+            let unfetched = self.take_unfetched();
+            if !unfetched.is_empty() {
+                return unfetched;
+            }
+            asked.await;
+        }
+    }
+
+    fn take_unfetched(&self) -> Vec<PodLookup> {
+        let mut unfetched = Vec::new();
+        for (id, question) in &mut self.open_questions().open {
+            if !question.is_fetched {
+                question.is_fetched = true;
+                unfetched.push(PodLookup::new(*id, question.pod.clone()));
+            }
+        }
+        unfetched
+    }
+
+    /// Locks the questions, and forgets those for which no pod waits any longer
+    fn open_questions(&self) -> MutexGuard<'_, Questions> {
+        let mut questions = self.questions.lock().unwrap_or_else(PoisonError::into_inner);
+        questions
+            .open
+            .retain(|_id, question| !question.answer.is_closed());
+        questions
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use futures_util::FutureExt as _;
+
+    use super::*;
+
+    #[test]
+    fn a_waiting_agent_gets_a_question_once_and_its_answer_reaches_the_pod() {
+        let lookups = PodLookups::default();
+        let mut fetching = pin!(lookups.next_questions());
+        assert_eq!(fetching.as_mut().now_or_never(), None);
+        let mut asking = pin!(lookups.ask("shop/db"));
+        assert_eq!(asking.as_mut().now_or_never(), None);
+
+        let mut fetched = fetching.now_or_never().unwrap_or_default();
+        assert_eq!(fetched, [PodLookup::new(1, "shop/db".to_owned())]);
+        assert_eq!(lookups.next_questions().now_or_never(), None);
+
+        fetched[0].description = Some(PodDescription::default());
+        lookups.answer(fetched);
+        assert_eq!(asking.now_or_never(), Some(Some(PodDescription::default())));
+    }
+
+    #[test]
+    fn a_late_answer_reaches_no_other_pod() {
+        let lookups = PodLookups::default();
+        let mut first = Box::pin(lookups.ask("shop/db"));
+        assert_eq!(first.as_mut().now_or_never(), None);
+        let about_first = lookups.take_unfetched();
+        drop(first);
+
+        let mut second = pin!(lookups.ask("shop/db"));
+        assert_eq!(second.as_mut().now_or_never(), None);
+        lookups.answer(about_first);
+        lookups.answer(vec![PodLookup::new(2, "shop/of-an-earlier-run".to_owned())]);
+        assert_eq!(second.as_mut().now_or_never(), None);
+        lookups.answer(lookups.take_unfetched());
+        assert_eq!(second.now_or_never(), Some(None));
+    }
+
+    #[test]
+    fn a_pod_that_has_stopped_waiting_is_not_looked_up() {
+        let lookups = PodLookups::default();
+        assert_eq!(lookups.ask("shop/db").now_or_never(), None);
+        assert_eq!(lookups.take_unfetched(), []);
+    }
+}
