@@ -2,8 +2,17 @@
 
 use model::Mac;
 
+use crate::OutgoingHeartbeat;
+
 /// Ethertype of heartbeat frames: IEEE 802 local experimental
 pub const HEARTBEAT_ETHERTYPE: u16 = 0x88b5;
+
+impl OutgoingHeartbeat {
+    /// Returns true if the frame is padded, to measure or to check the path MTU
+    pub const fn measures_path(&self) -> bool {
+        self.frame.len() > MIN_FRAME
+    }
+}
 
 /// Returns an Ethernet frame with zero addresses, which no flow of a host matches
 pub(super) fn heartbeat_frame(body: &[u8], len: usize) -> Vec<u8> {

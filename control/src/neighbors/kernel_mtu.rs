@@ -46,6 +46,14 @@ impl KernelMtu {
         }
     }
 
+    /// Lowers the size to the new MTU of a device that has become narrower
+    ///
+    /// The size is read only with padded heartbeats. A path that is not in use and as wide as its device has none.
+    pub(super) fn lower_to(&mut self, device_mtu: u16) {
+        self.size = self.size.map(|size| size.min(device_mtu));
+        self.larger.take_if(|(larger, _)| *larger > device_mtu);
+    }
+
     /// Handles the time of [`Self::timeout`]
     pub(super) fn handle_timeout(&mut self, now: Instant) {
         if let Some((size, _)) = self.larger.take_if(|(_, at)| *at <= now) {

@@ -356,8 +356,10 @@ impl Neighbors {
 
     /// Handles a change of the underlay: MTU or addresses of this host
     pub(crate) fn network_changed(&mut self, underlay: &Underlay, now: Instant) {
-        self.settings.underlay_mtu = underlay.mtu;
-        self.with_all(now, |neighbor| neighbor.network_changed(underlay, now));
+        let earlier_mtu = std::mem::replace(&mut self.settings.underlay_mtu, underlay.mtu);
+        self.with_all(now, |neighbor| {
+            neighbor.network_changed(underlay, earlier_mtu, now)
+        });
     }
 
     /// Returns the neighbors whose tunnels have a bridge at one end

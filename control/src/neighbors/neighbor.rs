@@ -290,7 +290,10 @@ impl Neighbor {
     }
 
     /// Handles a change of the underlay
-    pub(super) fn network_changed(&mut self, underlay: &Underlay, now: Instant) {
+    pub(super) fn network_changed(&mut self, underlay: &Underlay, earlier_mtu: u16, now: Instant) {
+        if underlay.mtu < earlier_mtu {
+            self.kernel_mtu.lower_to(underlay.mtu);
+        }
         let is_removed = |local: &mut IpAddr| !underlay.addresses.contains(local);
         if self.params.ends.local.take_if(is_removed).is_some() {
             // The kernel sends nothing from a removed address, and selects another one for the unspecified address.

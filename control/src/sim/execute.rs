@@ -138,12 +138,13 @@ impl World {
 }
 
 impl World {
-    /// Passes the MTU that the kernel knows to the control plane, as a bridge does with each heartbeat
+    /// Passes the MTU that the kernel knows to the control plane, as a bridge does with each padded heartbeat
     fn read_kernel_mtu(&mut self, host: usize, heartbeat: &OutgoingHeartbeat) {
         let now = self.now;
         let host = &mut self.hosts[host];
         let mtu = host.reported_mtu.unwrap_or(u16::MAX).min(host.underlay_mtu);
         if host.has_bridge()
+            && heartbeat.measures_path()
             && let Some(plane) = &mut host.plane
         {
             plane.set_kernel_mtu(heartbeat.peer, mtu, now);

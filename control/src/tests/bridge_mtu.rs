@@ -70,6 +70,21 @@ fn a_path_that_becomes_narrow_is_left_only_if_its_routers_are_silent() {
 }
 
 #[test]
+fn a_path_stays_in_the_kernel_when_its_devices_become_narrow_and_wide_again() {
+    let mut world = World::pair(BRIDGE, BRIDGE);
+    world.run(ms(5000));
+    for (device_mtu, line) in [
+        (1400, "established fastdp 1350"),
+        (1500, "established fastdp 1450"),
+    ] {
+        world.set_underlay_mtu(0, device_mtu);
+        world.set_underlay_mtu(1, device_mtu);
+        world.run(ms(5000));
+        assert_eq!([world.line(0), world.line(1)], [line, line]);
+    }
+}
+
+#[test]
 fn containers_with_different_mtus_use_the_sleeve() {
     let jumbo = Setup {
         underlay_mtu: 9000,

@@ -55,15 +55,12 @@ fn act(lab: &mut Lab) -> Result<()> {
             )?;
         }
         near.ctl(&["connect", &underlay.at(far.address()?, 6783).to_string()])?;
-        near.wait_path(
-            &far,
-            if password.is_some() {
-                PathKind::Sleeve
-            } else {
-                usual_path()
-            },
-            PATIENCE,
-        )?;
+        let path = if password.is_some() {
+            PathKind::Sleeve
+        } else {
+            usual_path()
+        };
+        near.wait_path(&far, path, PATIENCE)?;
         let names = ["web", "db"].map(|name| format!("{name}{number}"));
         let (web, _address) = attach(lab, &near, &names[0])?;
         let (db, address) = attach(lab, &far, &names[1])?;
@@ -75,6 +72,12 @@ fn act(lab: &mut Lab) -> Result<()> {
             }
             near.change_mtu(&far, mtu)?;
             far.change_mtu(&near, mtu)?;
+            if mtu == NARROW {
+                // Otherwise the sleeve could carry the packets that the kernel's path loses.
+                near.wait_connection(&far, &format!("narrow, by {path}"), PATIENCE, |connection| {
+                    connection.path == Some(path) && connection.mtu.is_some_and(|mtu| mtu < NARROW)
+                })?;
+            }
             carries(&web, &db, address, mtu)
                 .with_context(|| format!("over {underlay:?} with {password:?} and an MTU of {mtu}"))?;
         }
