@@ -203,8 +203,10 @@ routes! {
     MUTED_INTERFACES: GET "/v1/reservations/muted", () => Vec<model::IfName>;
     /// Replaces the descriptions of the pods on this node
     DESCRIBE_PODS: POST "/v1/agents/pods", Vec<crate::PodDescription> => ();
-    /// Answers questions about starting pods that have no description, and waits up to 5 s for the next questions
-    LOOK_UP_PODS: POST "/v1/agents/pods/lookups", Vec<crate::PodLookup> => Vec<crate::PodLookup>;
+    /// Waits up to 5 s for questions about starting pods that have no description; returns each question once
+    AWAIT_POD_LOOKUPS: POST "/v1/agents/pods/questions", () => Vec<crate::PodLookup>;
+    /// Answers a question about a starting pod
+    ANSWER_POD_LOOKUP: POST "/v1/agents/pods/answer", crate::PodLookup => ();
     /// Lists the routes that hosts advertise
     ADVERTISED_ROUTES: GET "/v1/advertised-routes", () => Vec<crate::ListedRoute>;
     /// Makes this host a router for a prefix

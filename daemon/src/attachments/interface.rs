@@ -37,6 +37,7 @@ impl Attachments {
         request: InterfaceRequest,
         netns: link::NetnsId,
         network: Option<&api::NetworkSpec>,
+        pod: Option<api::PodDescription>,
     ) -> Result<(Interface, Vec<String>), ApiError> {
         let id = InterfaceId {
             container: request.container,
@@ -64,7 +65,7 @@ impl Attachments {
             ..Record::new(id.clone())
         };
         record.derive_ipv6(self.0.dual_stack.prefix());
-        record.pod_labels = self.pod_labels(&record);
+        record.pod_labels = self.pod_labels(&record, pod);
         self.relabel(&mut record, &self.take_ahead(&id.container));
         let mut spec = InterfaceSpec::of(&record);
         spec.mac = request.mac;

@@ -62,7 +62,6 @@ use self::error::{detach_error, done_but, netns_error, store_error};
 pub(crate) use self::inherited_labels::inherit_labels;
 use self::kept_labels::KeptLabels;
 use self::locks::{Guard, Key, Locks};
-pub(crate) use self::pod_descriptions::POD_INTERFACE;
 pub(crate) use self::podman_names::PODMAN_PREFIX;
 pub(crate) use self::repair::Scope;
 use self::transitions::not_attached;

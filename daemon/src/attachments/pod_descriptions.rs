@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use api::{CodedProblem, Labels, POD_NAMESPACE_LABEL, PodDescription, catalog};
+use api::{CodedProblem, InterfaceRequest, Labels, POD_NAMESPACE_LABEL, PodDescription, catalog};
 use endpoints::Record;
 use store::{Slot, Store, StoreError};
 use tokio::sync::watch;
@@ -53,16 +53,6 @@ impl PodDescriptions {
         let known = all.wait_for(|all| find(all, pod, uid).is_some()).await.ok()?;
         find(&known, pod, uid).cloned()
     }
-
-    /// Has weave-kube read the pod from the API server
-    async fn look_up(&self, pod: &str, uid: Option<&str>) -> Option<PodDescription> {
-        let found = self.lookups.ask(pod).await.filter(|found| has_uid(found, uid))?;
-        // Routes select the pod by these labels from its first packet on.
-        self.all.send_modify(|all| {
-            all.get_or_insert_default().insert(pod.to_owned(), found.clone());
-        });
-        Some(found)
-    }
 }
 
 impl Attachments {
@@ -82,42 +72,47 @@ impl Attachments {
         for found in self
             .records()
             .iter()
-            .filter(|record| self.pod_labels(record) != record.pod_labels)
+            .filter(|record| self.pod_labels(record, None) != record.pod_labels)
         {
             let _guard = inner.locks.interface(&found.id).await;
             if let Some(mut record) = self.record(&found.id) {
-                record.pod_labels = self.pod_labels(&record);
+                record.pod_labels = self.pod_labels(&record, None);
                 self.update(&record).later();
             }
         }
     }
 
     /// Returns the description of a pod that starts
-    pub(crate) async fn await_pod(&self, pod: &str, uid: Option<&str>) -> Option<PodDescription> {
+    pub(crate) async fn await_pod(&self, request: &InterfaceRequest) -> Option<PodDescription> {
         let pods = &self.0.pods;
-        if !pods.are_expected() {
+        let pod = request.pod.as_deref()?;
+        let uid = request.pod_uid.as_deref();
+        if request.interface.as_str() != POD_INTERFACE || !pods.are_expected() {
             return None;
         }
-        if pods.all.borrow().is_none() {
-            let listed = tokio::time::timeout(WAIT_FOR_FIRST_LIST, pods.await_listed(pod, uid));
-            return listed.await.ok()?;
-        }
+        let patience = if pods.all.borrow().is_some() {
+            WAIT_FOR_POD
+        } else {
+            WAIT_FOR_FIRST_LIST
+        };
         tokio::select! {
             // A pod that is already listed costs the API server no request.
             biased;
             listed = pods.await_listed(pod, uid) => listed,
-            found = pods.look_up(pod, uid) => found,
-            () = tokio::time::sleep(WAIT_FOR_POD) => None,
+            found = pods.lookups.ask(pod) => found.filter(|found| has_uid(found, uid)),
+            () = tokio::time::sleep(patience) => None,
         }
     }
 
     /// Returns the labels by which routes select a pod
-    pub(super) fn pod_labels(&self, record: &Record) -> Option<Labels> {
+    ///
+    /// `at_start` is the description with which a pod starts; the list may not have that pod yet.
+    pub(super) fn pod_labels(&self, record: &Record, at_start: Option<PodDescription>) -> Option<Labels> {
         let pod = record
             .pod
             .as_ref()
             .filter(|_pod| self.0.namespaces.sources().accepts_routes)?;
-        let mut labels = match self.0.pods.of(record) {
+        let mut labels = match self.0.pods.of(record).or(at_start) {
             Some(description) => description.labels,
             // A deleted pod keeps its route until it has ended.
             None if self.0.pods.are_expected() => return record.pod_labels.clone(),
@@ -145,7 +140,7 @@ impl Attachments {
 }
 
 /// The interface to which the annotations of a pod apply
-pub(crate) const POD_INTERFACE: &str = "eth0";
+const POD_INTERFACE: &str = "eth0";
 
 fn find<'a>(all: &'a ByName, pod: &str, uid: Option<&str>) -> Option<&'a PodDescription> {
     all.as_ref()?.get(pod).filter(|found| has_uid(found, uid))

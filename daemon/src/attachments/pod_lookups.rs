@@ -49,16 +49,13 @@ impl PodLookups {
         answered.await.unwrap_or_default()
     }
 
-    /// Passes answers to the pods that still wait for them
-    pub(crate) fn answer(&self, answers: Vec<PodLookup>) {
-        let mut questions = self.open_questions();
-        for lookup in answers {
-            // An answer to an earlier run of weaved can have the id of a question about another pod.
-            if let Entry::Occupied(question) = questions.open.entry(lookup.id)
-                && question.get().pod == lookup.pod
-            {
-                let _has_stopped_waiting = question.remove().answer.send(lookup.description);
-            }
+    /// Passes an answer to its pod, if that still waits
+    pub(crate) fn answer(&self, lookup: PodLookup) {
+        // An answer to an earlier run of weaved can have the id of a question about another pod.
+        if let Entry::Occupied(question) = self.open_questions().open.entry(lookup.id)
+            && question.get().pod == lookup.pod
+        {
+            let _has_stopped_waiting = question.remove().answer.send(lookup.description);
         }
     }
 
@@ -116,7 +113,7 @@ mod tests {
         assert_eq!(lookups.next_questions().now_or_never(), None);
 
         fetched[0].description = Some(PodDescription::default());
-        lookups.answer(fetched);
+        lookups.answer(fetched.remove(0));
         assert_eq!(asking.now_or_never(), Some(Some(PodDescription::default())));
     }
 
@@ -125,15 +122,15 @@ mod tests {
         let lookups = PodLookups::default();
         let mut first = Box::pin(lookups.ask("shop/db"));
         assert_eq!(first.as_mut().now_or_never(), None);
-        let about_first = lookups.take_unfetched();
+        let about_first = lookups.take_unfetched().remove(0);
         drop(first);
 
         let mut second = pin!(lookups.ask("shop/db"));
         assert_eq!(second.as_mut().now_or_never(), None);
         lookups.answer(about_first);
-        lookups.answer(vec![PodLookup::new(2, "shop/of-an-earlier-run".to_owned())]);
+        lookups.answer(PodLookup::new(2, "shop/of-an-earlier-run".to_owned()));
         assert_eq!(second.as_mut().now_or_never(), None);
-        lookups.answer(lookups.take_unfetched());
+        lookups.answer(lookups.take_unfetched().remove(0));
         assert_eq!(second.now_or_never(), Some(None));
     }
 

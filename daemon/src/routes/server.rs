@@ -169,7 +169,11 @@ fn router(app: App) -> Router {
             app.attachments.describe_pods(pods).await;
             Ok(())
         },
-        LOOK_UP_PODS => |app, answers| Ok(app.exchange_pod_lookups(answers).await),
+        AWAIT_POD_LOOKUPS => |app, ()| Ok(app.await_pod_lookups().await),
+        ANSWER_POD_LOOKUP => |app, lookup| {
+            app.attachments.pod_lookups().answer(lookup);
+            Ok(())
+        },
         ADVERTISED_ROUTES => |app, ()| Ok(app.routers.list()),
         ADVERTISE_ROUTE => |app, request| app.advertise_route(request).await,
         WITHDRAW_ROUTE => |app, route| app.withdraw_route(route).await,

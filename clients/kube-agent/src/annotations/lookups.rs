@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use api::{PodDescription, PodLookup, routes};
-use futures_util::future::join_all;
+use futures_util::{StreamExt as _, stream};
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use kube::api::{ApiResource, ListParams};
@@ -18,32 +18,54 @@ use crate::Agent;
 use crate::pod_list::ListedPod;
 
 /// weaved waits no longer than this for a pod
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Number of reads of one pod; they fit into the second that weaved usually waits
+const ATTEMPTS: usize = 4;
 
 pub(super) async fn run(agent: &Agent, api: &kube::Client) -> Infallible {
-    let mut answers = Vec::new();
-    loop {
-        answers = match agent.weaved.call_with(&routes::LOOK_UP_PODS, &answers).await {
-            Ok(questions) => {
-                let answers = join_all(questions.into_iter().map(|question| answer(question, api))).await;
-                answers.into_iter().flatten().collect()
+    // Each pod has its own deadline, so a slow read must not hold up the others.
+    stream::repeat(())
+        .then(|()| next_questions(agent))
+        .flat_map(stream::iter)
+        .for_each_concurrent(None, |question| async move {
+            let pod = question.pod.clone();
+            // Without an answer, weaved goes on waiting for the watch.
+            if let Err(error) = answer(agent, api, question).await {
+                log::warn!("the pod {pod:?} may start without its annotations: {error:#}");
             }
-            Err(error) => {
-                log::debug!("cannot ask weaved for the pods that it waits for: {error}");
-                sleep(RETRY).await;
-                Vec::new()
-            }
-        };
+        })
+        .await;
+    std::future::pending().await
+}
+
+async fn next_questions(agent: &Agent) -> Vec<PodLookup> {
+    match agent.weaved.call(&routes::AWAIT_POD_LOOKUPS).await {
+        Ok(questions) => questions,
+        Err(error) => {
+            log::debug!("cannot ask weaved for the pods that it waits for: {error}");
+            sleep(RETRY).await;
+            Vec::new()
+        }
     }
 }
 
-/// Returns no answer after a failure, so that weaved goes on waiting for the watch
-async fn answer(mut lookup: PodLookup, api: &kube::Client) -> Option<PodLookup> {
-    lookup.description = read(&lookup.pod, api)
-        .await
-        .inspect_err(|error| log::debug!("cannot read the pod {:?}: {error:#}", lookup.pod))
-        .ok()?;
-    Some(lookup)
+async fn answer(agent: &Agent, api: &kube::Client, mut lookup: PodLookup) -> anyhow::Result<()> {
+    lookup.description = timeout(LOOKUP_TIMEOUT, read_with_retries(&lookup.pod, api)).await??;
+    Ok(agent
+        .weaved
+        .call_with(&routes::ANSWER_POD_LOOKUP, &lookup)
+        .await?)
+}
+
+async fn read_with_retries(pod: &str, api: &kube::Client) -> anyhow::Result<Option<PodDescription>> {
+    for _attempt in 1..ATTEMPTS {
+        match read(pod, api).await {
+            Ok(description) => return Ok(description),
+            Err(_passing) => sleep(RETRY).await,
+        }
+    }
+    read(pod, api).await
 }
 
 async fn read(pod: &str, api: &kube::Client) -> anyhow::Result<Option<PodDescription>> {
@@ -51,7 +73,7 @@ async fn read(pod: &str, api: &kube::Client) -> anyhow::Result<Option<PodDescrip
     let pods = Api::<ListedPod>::namespaced_with(api.clone(), namespace, &ApiResource::erase::<Pod>(&()));
     // The role allows no `get`. A list without a resource version is just as current.
     let by_name = ListParams::default().fields(&format!("metadata.name={name}"));
-    let listed = timeout(LOOKUP_TIMEOUT, pods.list(&by_name)).await??;
+    let listed = pods.list(&by_name).await?;
     let mut descriptions = listed.iter().map(|found| describe(&found.metadata));
     let mut description = descriptions.find(|found| found.pod == pod);
     if let Some(description) = &mut description {

@@ -18,7 +18,8 @@ impl App {
         mut request: InterfaceRequest,
     ) -> Result<AddedInterface, ApiError> {
         let netns = self.attachments.check_request(&request).await?;
-        self.apply_reservations(&mut request).await?;
+        let pod = self.attachments.await_pod(&request).await;
+        self.apply_reservations(&mut request, pod.clone()).await?;
         let mut warnings = Vec::new();
         let gateway = match request.gateway {
             true => Some(self.gateway(&request, &mut warnings).await?),
@@ -46,7 +47,7 @@ impl App {
         };
         let (interface, of_names) = self
             .attachments
-            .add_interface(request, netns, network.as_ref())
+            .add_interface(request, netns, network.as_ref(), pod)
             .await?;
         warnings.extend(of_names);
         let serves_dns = gateway.is_some_and(|gateway| self.reporter.listen_addresses.has(gateway));

@@ -11,7 +11,6 @@ use endpoints::InterfaceId;
 use ipnetwork::{IpNetwork, Ipv4Network};
 
 use super::App;
-use crate::attachments::POD_INTERFACE;
 use crate::driver::client_disconnect;
 use crate::driver::control_client::passing_id;
 
@@ -95,28 +94,26 @@ impl App {
         self.stored().await
     }
 
-    /// Takes weave-kube's answers about starting pods, and waits for the next questions
-    pub(crate) async fn exchange_pod_lookups(&self, answers: Vec<PodLookup>) -> Vec<PodLookup> {
-        let lookups = self.attachments.pod_lookups();
-        lookups.answer(answers);
+    /// Waits for the next questions to weave-kube about starting pods
+    pub(crate) async fn await_pod_lookups(&self) -> Vec<PodLookup> {
         tokio::select! {
             // An agent that has ended must not take the questions from its successor.
             biased;
             () = client_disconnect::disconnected() => Vec::new(),
             // The server completes each request before weaved ends.
             () = self.shutdown.token().cancelled() => Vec::new(),
-            questions = lookups.next_questions() => questions,
+            questions = self.attachments.pod_lookups().next_questions() => questions,
             () = tokio::time::sleep(WAIT_FOR_QUESTIONS) => Vec::new(),
         }
     }
 
     /// Gives the request of a pod the address of its annotations, and checks its claims
-    pub(super) async fn apply_reservations(&self, request: &mut InterfaceRequest) -> Result<(), ApiError> {
-        if let Some(pod) = request
-            .pod
-            .as_ref()
-            .filter(|_pod| request.interface.as_str() == POD_INTERFACE)
-            && let Some(description) = self.attachments.await_pod(pod, request.pod_uid.as_deref()).await
+    pub(super) async fn apply_reservations(
+        &self,
+        request: &mut InterfaceRequest,
+        pod: Option<PodDescription>,
+    ) -> Result<(), ApiError> {
+        if let Some(description) = pod
             && let [spec @ (AddressSpec::DefaultSubnet | AddressSpec::Subnet(_))] = *request.addresses
             && let Some(reservation) = self.reservation_of_pod(description, spec).await?
         {

@@ -211,7 +211,7 @@ mod tests {
     use super::*;
 
     /// Routes with the method POST that leave nothing to compare
-    fn without_rows() -> [&'static str; 21] {
+    fn without_rows() -> [&'static str; 22] {
         [
             routes::LOOKUP.path,
             routes::TRACE.path,
@@ -236,7 +236,8 @@ mod tests {
             // weave-kube repeats it at each start of weaved.
             routes::DESCRIBE_PODS.path,
             // An answer serves only the start that waits for it.
-            routes::LOOK_UP_PODS.path,
+            routes::AWAIT_POD_LOOKUPS.path,
+            routes::ANSWER_POD_LOOKUP.path,
             // It only reads.
             routes::CHECK_NETWORK.path,
             // The scenario `docker-agent-health` shows what lasts of these.
