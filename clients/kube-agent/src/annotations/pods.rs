@@ -36,7 +36,7 @@ pub(crate) async fn run(agent: &Agent, api: kube::Client) -> Infallible {
     tokio::select! {
         never = follow(&agent.settings.node, &api, &pods) => never,
         never = send(agent, &api, pods.subscribe()) => never,
-        never = lookups::run(agent, &api) => never,
+        never = lookups::run(&agent.weaved, &api) => never,
     }
 }
 
