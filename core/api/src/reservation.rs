@@ -93,25 +93,37 @@ pub struct PodDescription {
     pub refusal: Option<String>,
 }
 
-/// A question of weaved about a pod that is starting, and weave-kube's answer
+/// A question of weaved about a pod that is starting
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
-pub struct PodLookup {
+pub struct PodQuestion {
     /// The number of the question in this run of weaved
     pub id: u64,
     /// Namespace and name
     pub pod: String,
-    /// In an answer, the pod; absent if the API server has none of this name
+}
+
+/// weave-kube's answer to a question about a pod
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct PodAnswer {
+    /// The question
+    pub question: PodQuestion,
+    /// The pod; absent if the API server has none of this name
     pub description: Option<PodDescription>,
 }
 
-impl PodLookup {
+impl PodQuestion {
     /// Returns a question
     pub const fn new(id: u64, pod: String) -> Self {
-        Self {
-            id,
-            pod,
-            description: None,
+        Self { id, pod }
+    }
+
+    /// Returns the answer to this question
+    pub const fn answer(self, description: Option<PodDescription>) -> PodAnswer {
+        PodAnswer {
+            question: self,
+            description,
         }
     }
 }

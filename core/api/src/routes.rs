@@ -204,9 +204,9 @@ routes! {
     /// Replaces the descriptions of the pods on this node
     DESCRIBE_PODS: POST "/v1/agents/pods", Vec<crate::PodDescription> => ();
     /// Waits up to 5 s for questions about starting pods that have no description; returns each question once
-    AWAIT_POD_LOOKUPS: POST "/v1/agents/pods/questions", () => Vec<crate::PodLookup>;
+    AWAIT_POD_LOOKUPS: POST "/v1/agents/pods/questions", () => Vec<crate::PodQuestion>;
     /// Answers a question about a starting pod
-    ANSWER_POD_LOOKUP: POST "/v1/agents/pods/answer", crate::PodLookup => ();
+    ANSWER_POD_LOOKUP: POST "/v1/agents/pods/answer", crate::PodAnswer => ();
     /// Lists the routes that hosts advertise
     ADVERTISED_ROUTES: GET "/v1/advertised-routes", () => Vec<crate::ListedRoute>;
     /// Makes this host a router for a prefix

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use api::{PodDescription, PodLookup};
+use api::{PodAnswer, PodDescription, PodQuestion};
 use tokio::sync::{Notify, oneshot};
 
 #[derive(Debug, Default)]
@@ -50,17 +50,17 @@ impl PodLookups {
     }
 
     /// Passes an answer to its pod, if that still waits
-    pub(crate) fn answer(&self, lookup: PodLookup) {
+    pub(crate) fn answer(&self, answer: PodAnswer) {
         // An answer to an earlier run of weaved can have the id of a question about another pod.
-        if let Entry::Occupied(question) = self.open_questions().open.entry(lookup.id)
-            && question.get().pod == lookup.pod
+        if let Entry::Occupied(question) = self.open_questions().open.entry(answer.question.id)
+            && question.get().pod == answer.question.pod
         {
-            let _has_stopped_waiting = question.remove().answer.send(lookup.description);
+            let _has_stopped_waiting = question.remove().answer.send(answer.description);
         }
     }
 
     /// Waits for questions, and returns each one only once
-    pub(crate) async fn next_questions(&self) -> Vec<PodLookup> {
+    pub(crate) async fn next_questions(&self) -> Vec<PodQuestion> {
         loop {
             let asked = self.asked.notified();
             let unfetched = self.take_unfetched();
@@ -71,12 +71,12 @@ impl PodLookups {
         }
     }
 
-    fn take_unfetched(&self) -> Vec<PodLookup> {
+    fn take_unfetched(&self) -> Vec<PodQuestion> {
         let mut unfetched = Vec::new();
         for (id, question) in &mut self.open_questions().open {
             if !question.is_fetched {
                 question.is_fetched = true;
-                unfetched.push(PodLookup::new(*id, question.pod.clone()));
+                unfetched.push(PodQuestion::new(*id, question.pod.clone()));
             }
         }
         unfetched
@@ -109,11 +109,10 @@ mod tests {
         assert_eq!(asking.as_mut().now_or_never(), None);
 
         let mut fetched = fetching.now_or_never().unwrap_or_default();
-        assert_eq!(fetched, [PodLookup::new(1, "shop/db".to_owned())]);
+        assert_eq!(fetched, [PodQuestion::new(1, "shop/db".to_owned())]);
         assert_eq!(lookups.next_questions().now_or_never(), None);
 
-        fetched[0].description = Some(PodDescription::default());
-        lookups.answer(fetched.remove(0));
+        lookups.answer(fetched.remove(0).answer(Some(PodDescription::default())));
         assert_eq!(asking.now_or_never(), Some(Some(PodDescription::default())));
     }
 
@@ -127,10 +126,10 @@ mod tests {
 
         let mut second = pin!(lookups.ask("shop/db"));
         assert_eq!(second.as_mut().now_or_never(), None);
-        lookups.answer(about_first);
-        lookups.answer(PodLookup::new(2, "shop/of-an-earlier-run".to_owned()));
+        lookups.answer(about_first.answer(None));
+        lookups.answer(PodQuestion::new(2, "shop/of-an-earlier-run".to_owned()).answer(None));
         assert_eq!(second.as_mut().now_or_never(), None);
-        lookups.answer(lookups.take_unfetched().remove(0));
+        lookups.answer(lookups.take_unfetched().remove(0).answer(None));
         assert_eq!(second.now_or_never(), Some(None));
     }
 

@@ -170,8 +170,8 @@ fn router(app: App) -> Router {
             Ok(())
         },
         AWAIT_POD_LOOKUPS => |app, ()| Ok(app.await_pod_lookups().await),
-        ANSWER_POD_LOOKUP => |app, lookup| {
-            app.attachments.pod_lookups().answer(lookup);
+        ANSWER_POD_LOOKUP => |app, answer| {
+            app.attachments.pod_lookups().answer(answer);
             Ok(())
         },
         ADVERTISED_ROUTES => |app, ()| Ok(app.routers.list()),

@@ -6,7 +6,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use api::{PodDescription, PodLookup, routes};
+use api::{PodDescription, PodQuestion, routes};
 use futures_util::{StreamExt as _, stream};
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
@@ -38,7 +38,7 @@ pub(super) async fn run(weaved: &api_client::Client, api: &kube::Client) -> Infa
     std::future::pending().await
 }
 
-async fn next_questions(weaved: &api_client::Client) -> Vec<PodLookup> {
+async fn next_questions(weaved: &api_client::Client) -> Vec<PodQuestion> {
     match weaved.call(&routes::AWAIT_POD_LOOKUPS).await {
         Ok(questions) => questions,
         Err(error) => {
@@ -52,10 +52,11 @@ async fn next_questions(weaved: &api_client::Client) -> Vec<PodLookup> {
 async fn answer(
     weaved: &api_client::Client,
     api: &kube::Client,
-    mut lookup: PodLookup,
+    question: PodQuestion,
 ) -> anyhow::Result<()> {
-    lookup.description = timeout(LOOKUP_TIMEOUT, read_with_retries(&lookup.pod, api)).await??;
-    Ok(weaved.call_with(&routes::ANSWER_POD_LOOKUP, &lookup).await?)
+    let description = timeout(LOOKUP_TIMEOUT, read_with_retries(&question.pod, api)).await??;
+    let answer = question.answer(description);
+    Ok(weaved.call_with(&routes::ANSWER_POD_LOOKUP, &answer).await?)
 }
 
 async fn read_with_retries(pod: &str, api: &kube::Client) -> anyhow::Result<Option<PodDescription>> {
@@ -144,14 +145,14 @@ mod tests {
     async fn ask_in_turn(socket: UnixListener, pods: [&str; 3]) -> BTreeMap<String, Option<String>> {
         let mut questions = (1..)
             .zip(pods)
-            .map(|(id, pod)| PodLookup::new(id, pod.to_owned()));
+            .map(|(id, pod)| PodQuestion::new(id, pod.to_owned()));
         let mut answers = BTreeMap::new();
         let mut waiting_requests = Vec::new();
         while answers.len() < 2 {
             let (mut stream, _address) = socket.accept().await.unwrap();
             let body = read_request(&mut stream).await;
-            let reply = if let Ok(lookup) = serde_json::from_slice::<PodLookup>(&body) {
-                answers.insert(lookup.pod, lookup.description.map(|found| found.uid));
+            let reply = if let Ok(answer) = serde_json::from_slice::<api::PodAnswer>(&body) {
+                answers.insert(answer.question.pod, answer.description.map(|found| found.uid));
                 json!(null)
             } else if let Some(question) = questions.next() {
                 json!([question])

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use api::{
-    AddressSpec, AddressSpecs, ApiError, ErrorKind, InterfaceRequest, PodDescription, PodLookup, Reservation,
-    ReservationRequest,
+    AddressSpec, AddressSpecs, ApiError, ErrorKind, InterfaceRequest, PodDescription, PodQuestion,
+    Reservation, ReservationRequest,
 };
 use control::ControlPlane;
 use endpoints::InterfaceId;
@@ -95,7 +95,7 @@ impl App {
     }
 
     /// Waits for the next questions to weave-kube about starting pods
-    pub(crate) async fn await_pod_lookups(&self) -> Vec<PodLookup> {
+    pub(crate) async fn await_pod_lookups(&self) -> Vec<PodQuestion> {
         tokio::select! {
             // An agent that has ended must not take the questions from its successor.
             biased;
