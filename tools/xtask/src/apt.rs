@@ -11,7 +11,7 @@ use anyhow::{Context as _, Result, ensure};
 
 use crate::architecture::Architecture;
 use crate::command::{output, run_quietly};
-use crate::release::ubuntu_keys;
+use crate::{cache, mirror};
 
 pub(crate) const DEBIAN_KEYS: &str = "/usr/share/keyrings/debian-archive-keyring.gpg";
 
@@ -23,6 +23,35 @@ const PREFERENCES: &str = "Package: linux-*\nPin: release a=experimental\nPin-Pr
 pub(crate) enum Archive {
     Debian,
     Ubuntu,
+}
+
+impl Archive {
+    /// Returns its address
+    pub(crate) fn mirror(self) -> Result<String> {
+        match self {
+            Self::Debian => mirror::debian(),
+            Self::Ubuntu => mirror::ubuntu(),
+        }
+    }
+
+    /// Returns the components with the packages that the lab uses
+    pub(crate) const fn components(self) -> &'static [&'static str] {
+        match self {
+            Self::Debian => &["main"],
+            Self::Ubuntu => &["main", "universe"],
+        }
+    }
+
+    /// Returns the file with its keys; Debian 13 has a package with those of Ubuntu
+    pub(crate) fn keys(self) -> Result<PathBuf> {
+        let Self::Ubuntu = self else {
+            return Ok(DEBIAN_KEYS.into());
+        };
+        let tree = cache::entry("ubuntu-keyring", |tree| {
+            Apt::open(tree, Self::Debian, &["trixie"])?.unpack(&["ubuntu-keyring".to_owned()], tree)
+        })?;
+        Ok(tree.join("usr/share/keyrings/ubuntu-archive-keyring.gpg"))
+    }
 }
 
 /// Separate configuration of apt; its directory is removed on drop
@@ -50,14 +79,9 @@ impl Apt {
         suites: &[&str],
         architecture: Option<Architecture>,
     ) -> Result<Self> {
-        let (url, components, keys) = match archive {
-            Archive::Debian => ("http://deb.debian.org/debian", "main", DEBIAN_KEYS.into()),
-            Archive::Ubuntu => (
-                "http://archive.ubuntu.com/ubuntu",
-                "main universe",
-                ubuntu_keys()?,
-            ),
-        };
+        let url = archive.mirror()?;
+        let components = archive.components().join(" ");
+        let keys = archive.keys()?;
         ensure!(
             keys.exists(),
             "{} is missing: does this machine run Debian?",

@@ -183,7 +183,7 @@ pub(crate) fn bench(args: &Args) -> Result<()> {
     let is_special = is_traffic || args.scale.is_some();
     let is_whole = args.measure.is_empty() && !args.quick && !is_special;
     if is_whole || args.measure.iter().any(|measure| measure == "pods") {
-        stages.run("Kubernetes", || kubernetes::download(crate::suite::Suite::Frozen))?;
+        stages.run("Kubernetes", || kubernetes::download(crate::suite::Suite::Stable))?;
     }
     let programs = match &args.programs {
         Some(directory) => std::path::absolute(directory)?,

@@ -25,7 +25,7 @@ pub(crate) fn kubernetes() -> Result<()> {
     let mut stages = Stages::default();
     stages.run("setup", || {
         setup_for_demo()?;
-        crate::kubernetes::download(crate::suite::Suite::Frozen)
+        crate::kubernetes::download(crate::suite::Suite::Stable)
     })?;
     stages.run("build", build::all_programs)?;
     stages.run("a cluster of two nodes", || {

@@ -41,6 +41,7 @@ mod installed;
 mod kubernetes;
 mod language;
 mod lint;
+mod mirror;
 mod newest;
 mod nft_versions;
 mod package;

@@ -10,12 +10,8 @@ use crate::suite::Suite;
 
 /// Makes the Docker and the Compose of a suite the lab's newest ones; runc is that of this machine
 pub(crate) fn docker(suite: Suite) -> Result<()> {
-    let packages: &[&str] = match suite {
-        Suite::Frozen => &["docker.io", "docker-compose-v2", "containerd"],
-        Suite::Unstable => &["docker.io", "docker-compose"],
-    };
     suite.provide(
-        packages,
+        &["docker.io", "docker-cli", "docker-compose", "containerd"],
         &Workspace::find()?.directory("docker-newest")?,
         &["root"],
     )

@@ -1,13 +1,12 @@
 //! Releases of Debian and Ubuntu, installed into directories.
 
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use clap::ValueEnum;
 
-use crate::build::Workspace;
+use crate::apt::Archive;
 use crate::command::run_quietly;
 
 /// Release of a distribution
@@ -47,10 +46,10 @@ impl Release {
         }
     }
 
-    const fn components(self) -> &'static str {
+    const fn archive(self) -> Archive {
         match self {
-            Self::Bookworm | Self::Trixie => "main",
-            Self::Noble => "main,universe",
+            Self::Bookworm | Self::Trixie => Archive::Debian,
+            Self::Noble => Archive::Ubuntu,
         }
     }
 
@@ -61,48 +60,17 @@ impl Release {
         for hook in hooks {
             command.arg(format!("--customize-hook={hook}"));
         }
-        run_quietly(command.arg(self.name()).arg(directory))
+        run_quietly(command.arg(self.name()).arg(directory).arg(self.archive().mirror()?))
     }
 
     fn mmdebstrap(self, packages: &str) -> Result<Command> {
         let mut command = Command::new("mmdebstrap");
         command.arg("--format=directory");
         command.arg("--variant=minbase");
-        command.arg(format!("--components={}", self.components()));
+        command.arg(format!("--components={}", self.archive().components().join(",")));
         command.arg(format!("--include={packages}"));
         command.arg("--aptopt=APT::Install-Recommends \"false\"");
-        if self == Self::Noble {
-            command.arg(format!("--keyring={}", ubuntu_keys()?.display()));
-        }
+        command.arg(format!("--keyring={}", self.archive().keys()?.display()));
         Ok(command)
     }
-}
-
-/// File with the keys of Ubuntu's archive, on a host that has it
-const UBUNTU_KEYS: &str = "/usr/share/keyrings/ubuntu-archive-keyring.gpg";
-/// Ubuntu's package with this file, because not every release of Debian has one
-const UBUNTU_KEYRING: &str =
-    "http://archive.ubuntu.com/ubuntu/pool/main/u/ubuntu-keyring/ubuntu-keyring_2023.11.28.1_all.deb";
-const UBUNTU_KEYRING_HASH: &str = "SHA256:36de43b15853ccae0028e9a767613770c704833f82586f28eb262f0311adb8a8";
-
-/// Returns the file with the keys of Ubuntu's archive; downloads it unless it exists
-pub(crate) fn ubuntu_keys() -> Result<PathBuf> {
-    let own = PathBuf::from(UBUNTU_KEYS);
-    if own.exists() {
-        return Ok(own);
-    }
-    let directory = Workspace::find()?.directory("ubuntu-keyring")?;
-    let keys = directory.join("ubuntu-archive-keyring.gpg");
-    if !keys.exists() {
-        let package = directory.join("ubuntu-keyring.deb");
-        // apt verifies the hash.
-        let mut download = Command::new("/usr/lib/apt/apt-helper");
-        download.args(["download-file", UBUNTU_KEYRING]).arg(&package);
-        run_quietly(download.arg(UBUNTU_KEYRING_HASH))?;
-        let unpacked = directory.join("root");
-        run_quietly(Command::new("dpkg-deb").arg("-x").arg(package).arg(&unpacked))?;
-        let found = unpacked.join(UBUNTU_KEYS.trim_start_matches('/'));
-        fs::rename(found, &keys).context("cannot rename the keys of Ubuntu's archive")?;
-    }
-    Ok(keys)
 }

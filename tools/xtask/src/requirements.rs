@@ -26,8 +26,8 @@ const UPGRADES_FROM_LATEST: [&str; 4] = [
 
 /// Provides the downloads of the default run, which need no build of the lab to be known
 pub(crate) fn download_usual() -> Result<()> {
-    newest::docker(Suite::Frozen)?;
-    kubernetes::download(Suite::Frozen)?;
+    newest::docker(Suite::Stable)?;
+    kubernetes::download(Suite::Stable)?;
     python::packages("schemathesis")
 }
 

@@ -75,7 +75,7 @@ pub(crate) fn test_on(release: KernelOf, filters: &[String], backends: &[Backend
     };
     let runs = prepare(&mut stages, selection)?;
     stages.run("requirements", || {
-        requirements::provide(&runs.names(selection)?, Suite::Frozen)
+        requirements::provide(&runs.names(selection)?, Suite::Stable)
     })?;
     stages.attempt("scenarios", || runs.on_kernel_of(release, selection));
     stages.attempt("results", || runs.conclude());
@@ -104,7 +104,7 @@ fn test_part(part: Part, backends: &[Backend]) -> Result<()> {
         let suite = if part == Part::Unstable {
             Suite::Unstable
         } else {
-            Suite::Frozen
+            Suite::Stable
         };
         stages.run("requirements", || requirements::provide(&names, suite))?;
         scenarios(&mut stages, &runs, selection, None);

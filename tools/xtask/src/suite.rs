@@ -1,4 +1,4 @@
-//! The source of the kernel and the runtimes that are newer than those of Debian 12.
+//! The source of the runtimes that are newer than those of Debian 12.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -11,8 +11,8 @@ use crate::apt::{Apt, Archive};
 /// A suite of packages
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Suite {
-    /// Ubuntu 26.04 LTS as it was released. Its updates are in other suites, so it never changes
-    Frozen,
+    /// Debian 13, which gets only fixes
+    Stable,
     /// Debian unstable of today
     Unstable,
 }
@@ -20,26 +20,17 @@ pub(crate) enum Suite {
 impl Suite {
     pub(crate) const fn name(self) -> &'static str {
         match self {
-            Self::Frozen => "resolute",
+            Self::Stable => "trixie",
             Self::Unstable => "sid",
         }
     }
 
-    /// Downloads its lists of packages to a new directory below this one
-    pub(crate) fn open(self, directory: &Path) -> Result<Apt> {
-        let archive = match self {
-            Self::Frozen => Archive::Ubuntu,
-            Self::Unstable => Archive::Debian,
-        };
-        Apt::open(directory, archive, &[self.name()])
-    }
-
-    /// Unpacks packages below a directory unless they are there and cannot have changed, and points `links` to them
+    /// Unpacks packages below a directory unless those of the stable suite are there, and points `links` to them
     pub(crate) fn provide(self, packages: &[&str], directory: &Path, links: &[&str]) -> Result<()> {
         let tree = directory.join(self.name());
         if self == Self::Unstable || !tree.exists() {
             println!("downloading {} of {}", packages.join(", "), self.name());
-            let apt = self.open(directory)?;
+            let apt = Apt::open(directory, Archive::Debian, &[self.name()])?;
             let unpacked = apt.path("tree");
             apt.unpack(
                 &Vec::from_iter(packages.iter().map(ToString::to_string)),

@@ -25,7 +25,7 @@ pub(crate) fn test(filters: &[String], backends: &[Backend], lint: bool) -> Resu
     let mut stages = Stages::default();
     let runs = prepare(&mut stages, selection)?;
     let names = runs.names(selection)?;
-    let provide = || requirements::provide(&names, Suite::Frozen);
+    let provide = || requirements::provide(&names, Suite::Stable);
     if filters.is_empty() {
         let kernel_tests = unit_tests::kernel_tests()?;
         stages.attempt("skipped unit tests", || skips::unit_tests(&kernel_tests));

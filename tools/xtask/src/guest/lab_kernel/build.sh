@@ -9,7 +9,7 @@ result=$4
 # Most of the archive is drivers for hardware. Their Kconfig files have to exist.
 echo "unpacking $(basename "$archive")"
 mkdir -p "$scratch"
-tar --directory "$scratch" --strip-components=1 --extract --use-compress-program=lbzip2 --file "$archive" \
+tar --directory "$scratch" --strip-components=1 --extract --use-compress-program='xz --threads=0' --file "$archive" \
     --exclude='*/drivers/gpu/*.[ch]' --exclude='*/drivers/net/ethernet/*.[ch]' \
     --exclude='*/drivers/net/wireless/*.[ch]' --exclude='*/sound/soc/*.[ch]' --exclude='*/boot/dts/*.dts*' \
     --exclude='*.yaml' --exclude='*.rst'
