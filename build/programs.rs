@@ -1,6 +1,6 @@
 //! Build script of the programs: `LONG_VERSION` has the version and the commit, for `--version`.
 //!
-//! No library uses it, so a commit rebuilds only the crates of the programs.
+//! Development builds have no commit, so a commit rebuilds nothing. In others it rebuilds only the programs' crates.
 #![allow(clippy::print_stdout, reason = "cargo reads the output")]
 
 mod test_needs;
@@ -13,7 +13,9 @@ const ARCHIVED: &str = "$Format:%H$";
 
 fn main() {
     test_needs::main();
+    let is_development = std::env::var("PROFILE").is_ok_and(|profile| profile == "debug");
     let commit = match ARCHIVED.starts_with('$') {
+        true if is_development => None,
         true => checked_out(),
         false => Some(ARCHIVED.to_owned()),
     };

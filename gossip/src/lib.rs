@@ -63,7 +63,7 @@ mod frame;
 pub mod fuzz;
 mod graph;
 mod handshake_limits;
-#[cfg(feature = "hostile")]
+#[doc(hidden)]
 pub mod hostile;
 mod keys;
 mod links;

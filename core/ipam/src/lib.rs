@@ -21,12 +21,12 @@ mod decision;
 mod donation;
 mod election;
 mod electorate;
-#[cfg(feature = "full-mesh")]
+#[doc(hidden)]
 pub mod full_mesh;
 #[cfg(fuzzing)]
 pub mod fuzz;
 mod holders;
-#[cfg(feature = "hostile")]
+#[doc(hidden)]
 pub mod hostile;
 mod inheritance;
 mod lease;

@@ -547,7 +547,6 @@ fn parse(bytes: &[u8]) -> Result<Message, Malformed> {
 }
 
 /// Messages that no honest peer sends, for tests of receiving peers
-#[cfg(feature = "hostile")]
 pub mod hostile {
     use super::{Message, emit};
 

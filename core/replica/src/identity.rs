@@ -123,9 +123,7 @@ impl IdentityKey {
             let key = UnparsedPublicKey::new(&ED25519, &self.0);
             key.verify(&message, &signature.bytes()).is_ok()
         };
-        #[cfg(feature = "simulation")]
-        let check = || crate::simulation::check_once(self, &message, signature, check);
-        check()
+        crate::simulation::check_once(self, &message, signature, check)
     }
 }
 

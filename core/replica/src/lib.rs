@@ -28,11 +28,11 @@ pub mod fuzz;
 mod host_lists;
 mod identity;
 mod rate_limiter;
-#[cfg(feature = "simulation")]
-mod simulation;
+#[doc(hidden)]
+pub mod simulation;
 pub mod table;
 
-#[cfg(feature = "hostile")]
+#[doc(hidden)]
 pub use exchange::hostile;
 pub use exchange::{COMPARE, Delivery, Exchange, MAX_PART_BYTES, Malformed, Replica};
 pub use host_lists::{HostLists, ListContent};

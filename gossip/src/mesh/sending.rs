@@ -63,7 +63,6 @@ impl Mesh {
     }
 
     /// Sends a message to a neighbor, if it is connected
-    #[cfg(feature = "hostile")]
     pub(crate) fn send_to_neighbor(&mut self, peer: PeerName, message: &Message) {
         if let Some(conn) = self.neighbors.conn(peer) {
             self.send_message(conn, message);

@@ -130,6 +130,7 @@ enum SimEvent {
 impl World {
     /// Creates hosts without running daemons
     pub fn new(seed: u64, count: usize) -> Self {
+        replica::simulation::remember_signatures();
         let mut rng = StdRng::seed_from_u64(seed);
         let now = Instant::now();
         let hosts = (0..count).map(|_| {
