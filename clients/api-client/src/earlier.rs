@@ -74,7 +74,7 @@ fn status(status: &mut Value) {
     let problem = json!({
         "kind": ProblemKind::Unknown,
         "subject": "weaved",
-        "message": "release 0.1.0 still runs; restart all hosts together, as docs/upgrading.md describes",
+        "message": "release 0.1.0 still runs; restart all hosts together, as docs/older-releases.md describes",
     });
     let added = [
         (

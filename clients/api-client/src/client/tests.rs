@@ -240,7 +240,7 @@ fn reads_responses_of_release_0_1_0() {
     assert_eq!(read(&routes::FLOWS, &sent["flows"]), report.flows);
 
     assert_eq!(report.status.router.uid.0, 12_345_678_901_234_567_890);
-    assert!(report.status.problems[0].message.contains("upgrading.md"));
+    assert!(report.status.problems[0].message.contains("older-releases.md"));
     let report = serde_json::to_value(report).unwrap();
     for (place, expected) in [
         ("/status/router/connections/reconnecting", "1"),
