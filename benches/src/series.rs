@@ -82,8 +82,11 @@ impl fmt::Display for Series {
     }
 }
 
-/// Formats about three digits
+/// Formats about three digits, and an exact zero without decimals
 fn short(number: f64) -> String {
+    if number == 0.0 {
+        return "0".to_owned();
+    }
     let decimals = match number.abs() {
         100.0.. => 0,
         10.0.. => 1,
@@ -118,6 +121,7 @@ mod tests {
     #[test]
     fn displays_median_and_range() {
         assert_eq!(series(&[]).to_string(), "–");
+        assert_eq!(series(&[0.0, 0.0]).to_string(), "0");
         assert_eq!(series(&[1234.5]).to_string(), "1234");
         assert_eq!(series(&[12.34, 0.5, 99.9]).to_string(), "12.3 (0.500–99.9)");
     }

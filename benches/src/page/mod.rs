@@ -24,9 +24,10 @@ const CHART: &str = "comparison.svg";
 const LEGEND: &str = "\
 The hosts are network namespaces on one machine, so the figures show the cost of software, without a NIC or a wire.
 A cell has the median and, in parentheses, the lowest and the highest sample. A question mark replaces a ratio whose
-[control](measuring.md#controls) was off by more than 5 %. Each table names its back end and its [run](#runs). A *guest*
-has one CPU and slow system calls, so compare its figures only with each other. [Measuring](measuring.md) has the
-methods, and shows how to print the remaining results from [the samples](benchmarks.json).
+[control](measuring.md#controls) shows more than 5 % of noise. Each table names its back end and its [run](#runs).
+A *guest* has one CPU and slow system calls, so compare its figures only with each other.
+[Measuring](measuring.md) has the methods, and shows how to print the remaining results from
+[the samples](benchmarks.json).
 ";
 
 /// Adds runs of a command to those in the directory `docs`, and rewrites the page and its chart

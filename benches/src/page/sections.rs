@@ -259,7 +259,7 @@ pub(super) fn paths(runs: &[Report]) -> String {
         for figure in FIGURES.into_iter().filter(is_noisy) {
             let _infallible = writeln!(
                 text,
-                "\nThe control of *{}* was off, so small differences in that column mean nothing.",
+                "\nThe column *{}* is [noisy](measuring.md#controls), so small differences in it mean nothing.",
                 figure.label()
             );
         }
