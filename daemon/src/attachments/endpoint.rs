@@ -76,7 +76,7 @@ impl Attachments {
             self.revert(&id, &allocation).await;
             return Err(error);
         }
-        log::info!("reserved {} for container {id}", text(&record.addresses));
+        log::info!("allocated {} for container {id}", text(&record.addresses));
         // Addresses of a previous life of the container that it does not request again.
         inner
             .network
