@@ -1,8 +1,8 @@
 //! A real Kubernetes on hosts of the lab, without a network for its pods.
 //!
 //! ```text
-//!  outside ── control (etcd, API server, controllers, scheduler; the nodes' router) ──┬── node1 (containerd 1)
-//!                                                                                     └── node2 (containerd 2) …
+//!  outside ── control (etcd, API server, controllers, scheduler; the nodes' router) ──┬── node1 (containerd 1.6)
+//!                                                                                     └── node2 (1.7 or later) …
 //! ```
 //! `cargo xtask` downloads the programs.
 

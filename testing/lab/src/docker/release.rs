@@ -20,7 +20,7 @@ pub enum Release {
     /// The installed version
     #[default]
     Installed,
-    /// The version of the newest frozen suite; in the part `unstable`, that of Debian unstable
+    /// The version of Debian 13; in the part `unstable`, that of Debian unstable
     Newest,
 }
 
@@ -44,22 +44,17 @@ impl Release {
         }
     }
 
-    /// Returns the directory of its programs, if they are not in the PATH
-    fn directory(self) -> Option<PathBuf> {
+    /// Returns the directory `sbin` with its daemon, or `bin` with its client and containerd, unless they are installed
+    fn directory(self, name: &str) -> Option<PathBuf> {
         match self {
             Self::Installed => None,
-            Self::Newest => {
-                // Debian has the daemon in the one, and Ubuntu in the other.
-                let [debian, ubuntu] = ["sbin", "bin"]
-                    .map(|name| downloaded("WEAVE_NEWEST_DOCKER", &format!("{NEWEST}/{name}")));
-                debian.filter(|directory| directory.is_dir()).or(ubuntu)
-            }
+            Self::Newest => downloaded("WEAVE_NEWEST_DOCKER", NEWEST).map(|tree| tree.join(name)),
         }
     }
 
     /// Returns the path of a program
     pub fn program(self, name: &str) -> PathBuf {
-        let directory = self.directory();
+        let directory = self.directory("sbin");
         directory.map_or_else(
             || Path::new("/usr/sbin").join(name),
             |directory| directory.join(name),
@@ -77,7 +72,7 @@ impl Release {
 
     /// Returns the client that came with a download; Docker 29 refuses the client of Debian 12
     pub(super) fn own_client(self) -> Option<PathBuf> {
-        Some(self.directory()?.join("docker")).filter(|path| path.exists())
+        Some(self.directory("bin")?.join("docker")).filter(|path| path.exists())
     }
 
     /// Returns the PATH for hosts with this version
@@ -90,7 +85,8 @@ impl Release {
     /// Returns the PATH in which the programs of this version come first
     pub fn path_of_clients(self) -> OsString {
         let usual = std::env::var_os("PATH").unwrap_or_default();
-        let all = self.directory().into_iter().chain(std::env::split_paths(&usual));
+        let own = ["sbin", "bin"].into_iter().filter_map(|name| self.directory(name));
+        let all = own.chain(std::env::split_paths(&usual));
         std::env::join_paths(all).unwrap_or(usual)
     }
 
@@ -101,7 +97,7 @@ impl Release {
             is_here.status.success(),
             Skip("this machine has no Docker; cargo xtask setup installs it".to_owned())
         );
-        if let Some(directory) = self.directory() {
+        if let Some(directory) = self.directory("sbin") {
             ensure!(
                 directory.join("dockerd").is_file(),
                 Skip(format!(
