@@ -26,7 +26,8 @@ pub(crate) fn debian() -> Result<String> {
     }
     // apt knows the origin of a source only from its lists, which container images come without.
     run_quietly(Command::new("apt-get").arg("update"))?;
-    debian_of_apt()?.with_context(|| format!("apt has no source of Debian's archive; set {DEBIAN} to a mirror"))
+    debian_of_apt()?
+        .with_context(|| format!("apt has no source of Debian's archive; set {DEBIAN} to a mirror"))
 }
 
 /// Returns the mirror of Ubuntu's archive

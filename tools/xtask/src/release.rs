@@ -60,7 +60,12 @@ impl Release {
         for hook in hooks {
             command.arg(format!("--customize-hook={hook}"));
         }
-        run_quietly(command.arg(self.name()).arg(directory).arg(self.archive().mirror()?))
+        run_quietly(
+            command
+                .arg(self.name())
+                .arg(directory)
+                .arg(self.archive().mirror()?),
+        )
     }
 
     fn mmdebstrap(self, packages: &str) -> Result<Command> {

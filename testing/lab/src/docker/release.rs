@@ -85,7 +85,9 @@ impl Release {
     /// Returns the PATH in which the programs of this version come first
     pub fn path_of_clients(self) -> OsString {
         let usual = std::env::var_os("PATH").unwrap_or_default();
-        let own = ["sbin", "bin"].into_iter().filter_map(|name| self.directory(name));
+        let own = ["sbin", "bin"]
+            .into_iter()
+            .filter_map(|name| self.directory(name));
         let all = own.chain(std::env::split_paths(&usual));
         std::env::join_paths(all).unwrap_or(usual)
     }

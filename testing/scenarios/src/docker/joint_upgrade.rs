@@ -1,4 +1,4 @@
-//! The upgrade from release 0.1.0 with the commands of docs/upgrading.md, on hosts with systemd and running containers.
+//! The upgrade from release 0.1.0 with the commands of docs/older-releases.md, on hosts with systemd and running containers.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -25,7 +25,7 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
 .on(Kernel::Plain);
 
 const NAME: &str = "upgrade-joint";
-const PAGE: &str = include_str!("../../../../docs/upgrading.md");
+const PAGE: &str = include_str!("../../../../docs/older-releases.md");
 const PASSWORD: &str = "correct-horse-battery-staple";
 
 /// Options that 0.1.0 stores, the duration without a unit; with the trusted subnets, the hosts can use fastdp
@@ -112,7 +112,7 @@ fn act(lab: &mut Lab) -> Result<()> {
 
 /// Returns the commands of the page before and after the installation
 fn commands() -> Result<(String, String)> {
-    let mut blocks = Page::parse("upgrading.md", PAGE).blocks;
+    let mut blocks = Page::parse("older-releases.md", PAGE).blocks;
     blocks.retain(|block| block.is_run_by(NAME));
     let [before, after] = blocks.as_slice() else {
         bail!(
@@ -172,7 +172,7 @@ fn is_told_to_upgrade(forgotten: &Host, member: &Member) -> Result<()> {
         Ok(member.sh("weavectl status connections")?.contains("upgrading.md"))
     })?;
     let status = forgotten.ctl(&["status"])?;
-    ensure!(status.contains("upgrading.md"), "{status}");
+    ensure!(status.contains("older-releases.md"), "{status}");
     ensure!(forgotten.peers()?.len() == 1, "a host of 0.1.0 has joined");
     forgotten.ctl(&["report"])?;
     forgotten.stop()

@@ -25,7 +25,7 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
 .on(Kernel::Any)
 .within(LIMIT.saturating_mul(2));
 
-const PAGE: &str = include_str!("../../../../docs/upgrading.md");
+const PAGE: &str = include_str!("../../../../docs/older-releases.md");
 
 const COMMANDS: [&str; 9] = [
     "status",
@@ -182,7 +182,7 @@ fn back_to_0_2_0(features: &Features) -> Result<()> {
 fn follow(host: &Host, command: &str) -> Result<()> {
     ensure!(
         PAGE.contains(&format!("`{command}`")),
-        "upgrading.md lacks {command}"
+        "older-releases.md lacks {command}"
     );
     let socket = host.socket().display().to_string();
     host.sh(&format!("WEAVE_SOCKET={socket} {command}")).map(drop)
