@@ -43,6 +43,13 @@ jobs:
     with:
       part: ${{ matrix.part }}
 
+  ubuntu:
+    name: Kernels and packages of Ubuntu
+    if: vars.UBUNTU_MIRROR != '' && (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch')
+    uses: ./.github/workflows/lab.yml
+    with:
+      ubuntu-mirror: ${{ vars.UBUNTU_MIRROR }}
+
   msrv:
     name: Minimum supported Rust version
     runs-on: ubuntu-24.04

@@ -4,7 +4,11 @@ on:
   workflow_call:
     inputs:
       part:
-        description: A part of the slow tests; without one, the default run with the lint
+        description: A part of the slow tests; without one, the quick tests and the gate
+        type: string
+        default: ""
+      ubuntu-mirror:
+        description: With a mirror, the tests on Ubuntu's kernels and packages run instead
         type: string
         default: ""
 
@@ -17,6 +21,7 @@ jobs:
     timeout-minutes: 90
     env:
       PART: ${{ inputs.part }}
+      WEAVE_UBUNTU_MIRROR: ${{ inputs.ubuntu-mirror }}
       WEAVE_LAB_CACHE: /var/cache/weave-lab
     container:
       # An exact version, because each new clippy has new lints
@@ -32,10 +37,12 @@ jobs:
         uses: actions/cache/restore@v4
         with:
           path: ${{ env.WEAVE_LAB_CACHE }}
-          key: lab-${{ inputs.part }}-${{ hashFiles('tools/xtask/src/guest/lab_kernel/*', 'tools/xtask/src/suite.rs', 'tools/xtask/src/previous.rs', 'testing/releases/src/lib.rs') }}
+          key: lab-${{ inputs.part }}-${{ hashFiles('tools/xtask/src/guest/lab_kernel/*', 'tools/xtask/src/previous.rs', 'testing/releases/src/lib.rs') }}
           restore-keys: lab--
       - run: rustup component add clippy rustfmt
-      - if: inputs.part == ''
+      - if: inputs.ubuntu-mirror != ''
+        run: cargo xtask test --ubuntu
+      - if: inputs.part == '' && inputs.ubuntu-mirror == ''
         run: .ci/run
       - if: inputs.part != ''
         run: cargo xtask test --part "$PART"

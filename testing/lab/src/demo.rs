@@ -11,6 +11,7 @@ use model::PathKind;
 use crate::diagnose::diagnosis;
 use crate::judge::{iperf, ovs};
 use crate::namespace::sweep_dead;
+use crate::requirement::is_guest;
 use crate::resolving;
 use crate::signals::clean_up_on_signals;
 use crate::site::{Site, on_one_network, ping_all_pairs};
@@ -34,14 +35,9 @@ pub fn run() -> Result<ExitCode> {
         path: PathKind::Fastdp,
         reason: None,
     })?;
-    if !ovs::is_here() {
-        // In a guest with one CPU, it only shows the same again, slowly.
-        shown(&Round {
-            title: "without a path through the kernel",
-            launch: Launch::plain().flag("--fastdp=off"),
-            path: PathKind::Sleeve,
-            reason: Some("disabled"),
-        })?;
+    // A guest is there for Open vSwitch. The sleeve runs on the machine's own kernel, and faster.
+    if is_guest() {
+        return Ok(ExitCode::SUCCESS);
     }
     shown(&Round {
         title: "with a password",

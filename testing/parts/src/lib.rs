@@ -1,9 +1,14 @@
-//! The parts of the slow tests. The lab assigns each scenario to the default run or to a part, and xtask runs them.
+//! The division of the tests. The lab assigns each scenario to the two tiers or to a part, and xtask runs them.
 #![forbid(unsafe_code)]
+
+mod scope;
+pub mod subjects;
 
 use std::fmt;
 
 use clap::ValueEnum;
+
+pub use self::scope::Scope;
 
 /// A part of the slow tests
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -18,7 +23,7 @@ pub enum Part {
     Docker,
     /// The accelerator, policies, IPv6, and lossy or hostile underlays
     Datapath,
-    /// Addresses, disks, firewalls, the dashboard, and the default run's scenarios on their other back end
+    /// Addresses, disks, firewalls, the dashboard, and the scenarios of both tiers on their other back end
     Hosts,
     /// All promised times; it needs an idle machine
     Timed,
@@ -26,7 +31,7 @@ pub enum Part {
     LifeCycle,
     /// Scenarios about the datapath on the oldest supported kernel
     OldestKernel,
-    /// The main job, virtio-net and a cluster on the kernels of other releases
+    /// The main job, virtio-net and a cluster on the kernels of Debian 12 and 13
     StockKernels,
     /// Today's kernel, Docker, containerd, podman and nft of Debian unstable
     Unstable,
@@ -34,7 +39,7 @@ pub enum Part {
     Simulations,
     /// A short run of each fuzz target
     Fuzzing,
-    /// The packages on each supported system
+    /// The packages on Debian 12 and 13
     Packages,
     /// All static checks, the website, and the programs of `cargo install`
     Sources,

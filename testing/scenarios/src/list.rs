@@ -3,7 +3,7 @@
 use lab::docker::Release::{self, Installed, Newest};
 use parts::Part;
 
-use crate::scenario::{Gate, Run, Scenario};
+use crate::scenario::{Home, Run, Scenario};
 use crate::{
     addresses, api_description, bad_input, bridge, broadcast, clock_jump, completion, cut, dashboard, direct,
     disk, docker, expose, faults, hostile, interface, isolation, kernel_path, lab_itself, lossy_wire,
@@ -12,8 +12,8 @@ use crate::{
     trust, underlay, upcalls, upgrade, waits, why,
 };
 
-/// Scenarios of the default run, in the order of execution
-const DEFAULT: &[Scenario] = &[
+/// Scenarios of the two tiers, in the order of execution
+const TIERS: &[Scenario] = &[
     crate::life_cycle::SCENARIO,
     lab_itself::SCENARIO,
     stays_in_kernel::SCENARIO,
@@ -139,7 +139,7 @@ const DEFAULT: &[Scenario] = &[
     bad_input::by_tcp::SCENARIO,
 ];
 
-/// Scenarios of the default run with the newest Docker
+/// Scenarios of the two tiers with the newest Docker
 const WITH_DOCKER: &[Scenario] = &[
     docker::first_steps::SCENARIO,
     docker::quick_start::SCENARIO,
@@ -361,40 +361,41 @@ const PACKAGES: &[Scenario] = &[
     docker::image::SCENARIO,
 ];
 
-/// All lists with their gates; the longest scenarios come first, so that parallel runs end together
-const LISTS: &[(Gate, Release, &[Scenario])] = &[
+/// All lists with their homes; the longest scenarios come first, so that parallel runs end together
+const LISTS: &[(Home, Release, &[Scenario])] = &[
     (
-        Gate::Default,
+        Home::Tiers,
         Installed,
         &[
             crate::kubernetes::first_steps::MAIN_JOB,
             docker::first_steps::SCENARIO,
         ],
     ),
-    (Gate::Default, Newest, WITH_DOCKER),
-    (Gate::Default, Installed, crate::firewall::SCENARIOS),
-    (Gate::Default, Installed, DEFAULT),
-    (Gate::Default, Installed, faults::SCENARIOS),
-    (Gate::Part(Part::Upgrades), Installed, UPGRADES),
-    (Gate::Part(Part::Clusters), Installed, CLUSTERS),
-    (Gate::Part(Part::Manifests), Installed, MANIFESTS),
-    (Gate::Part(Part::Docker), Newest, NEWEST_DOCKER),
-    (Gate::Part(Part::Docker), Installed, INSTALLED_DOCKER),
-    (Gate::Part(Part::Datapath), Installed, DATAPATH),
-    (Gate::Part(Part::Hosts), Installed, HOSTS),
-    (Gate::Part(Part::Hosts), Installed, faults::SLOW),
-    (Gate::Part(Part::Hosts), Installed, crate::firewall::SLOW),
-    (Gate::Part(Part::Hosts), Installed, crate::limits::SCENARIOS),
-    (Gate::Part(Part::Timed), Installed, TIMED),
-    (Gate::Part(Part::LifeCycle), Installed, &[crate::life_cycle::LONG]),
-    (Gate::Part(Part::StockKernels), Installed, STOCK_KERNELS),
-    (Gate::Part(Part::Unstable), Installed, UNSTABLE),
-    (Gate::Part(Part::Unstable), Newest, &[docker::ways::SCENARIO]),
-    (Gate::Part(Part::Packages), Installed, PACKAGES),
-    (Gate::Tool, Installed, &[interface::SNAPSHOT]),
+    (Home::Tiers, Newest, WITH_DOCKER),
+    (Home::Tiers, Installed, crate::firewall::SCENARIOS),
+    (Home::Tiers, Installed, TIERS),
+    (Home::Tiers, Installed, faults::SCENARIOS),
+    (Home::Part(Part::Upgrades), Installed, UPGRADES),
+    (Home::Part(Part::Clusters), Installed, CLUSTERS),
+    (Home::Part(Part::Manifests), Installed, MANIFESTS),
+    (Home::Part(Part::Docker), Newest, NEWEST_DOCKER),
+    (Home::Part(Part::Docker), Installed, INSTALLED_DOCKER),
+    (Home::Part(Part::Datapath), Installed, DATAPATH),
+    (Home::Part(Part::Hosts), Installed, HOSTS),
+    (Home::Part(Part::Hosts), Installed, faults::SLOW),
+    (Home::Part(Part::Hosts), Installed, crate::firewall::SLOW),
+    (Home::Part(Part::Hosts), Installed, crate::limits::SCENARIOS),
+    (Home::Part(Part::Timed), Installed, TIMED),
+    (Home::Part(Part::LifeCycle), Installed, &[crate::life_cycle::LONG]),
+    (Home::Part(Part::StockKernels), Installed, STOCK_KERNELS),
+    (Home::Part(Part::Unstable), Installed, UNSTABLE),
+    (Home::Part(Part::Unstable), Newest, &[docker::ways::SCENARIO]),
+    (Home::Part(Part::Packages), Installed, PACKAGES),
+    (Home::OnRequest, Installed, &[systemd::package::ON_UBUNTU]),
+    (Home::Tool, Installed, &[interface::SNAPSHOT]),
 ];
 
-/// Scenarios of the default run that are repeated with the Docker and the containerd of Debian unstable
+/// Scenarios of the two tiers that are repeated with the Docker and the containerd of Debian unstable
 pub(crate) const AGAIN_WITH_UNSTABLE: [&str; 4] = [
     crate::kubernetes::first_steps::MAIN_JOB.name,
     docker::quick_start::SCENARIO.name,
@@ -404,11 +405,11 @@ pub(crate) const AGAIN_WITH_UNSTABLE: [&str; 4] = [
 
 /// Returns all scenarios in the order of execution
 pub(crate) fn runs() -> impl Iterator<Item = Run> {
-    LISTS.iter().flat_map(|&(gate, docker, scenarios)| {
+    LISTS.iter().flat_map(|&(home, docker, scenarios)| {
         scenarios.iter().map(move |scenario| Run {
             scenario,
             docker,
-            gate,
+            home,
         })
     })
 }

@@ -73,7 +73,7 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand, ValueEnum};
 use lab::backend::Backend;
-use parts::Part;
+use parts::Scope;
 
 use crate::run::{Selection, Stage};
 
@@ -97,9 +97,9 @@ enum Command {
         /// Run only scenarios whose name contains this text; can be repeated
         #[arg(long, value_name = "TEXT")]
         filter: Vec<String>,
-        /// Run a part of the slow tests
-        #[arg(long, conflicts_with = "filter")]
-        part: Option<Part>,
+        /// Run only the scenarios of a tier, quick or gate, or of a part of the slow tests
+        #[arg(long, required_unless_present = "filter")]
+        scope: Option<Scope>,
         /// Only print the names of the scenarios
         #[arg(long)]
         dry_run: bool,
@@ -167,7 +167,7 @@ fn main() -> ExitCode {
         }
         Command::Run {
             filter,
-            part,
+            scope,
             dry_run,
             kernel,
             stage,
@@ -176,7 +176,7 @@ fn main() -> ExitCode {
         } => {
             let selection = Selection {
                 filters: &filter,
-                part,
+                scope,
                 share_of: match kernel {
                     Choice::Here => None,
                     Choice::Openvswitch => Some(Backend::OpenVswitch),

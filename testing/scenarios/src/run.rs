@@ -22,11 +22,11 @@ use lab::wait::ALONE;
 use lab::weave::NO_CONF;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use parts::Part;
+use parts::{Part, Scope, subjects};
 use serde::Serialize;
 
 use crate::list::runs;
-use crate::scenario::{Gate, Run, Timed};
+use crate::scenario::{Home, Run, Timed};
 
 /// Exit code of a scenario that cannot run here
 const SKIPPED: u8 = 77;
@@ -56,8 +56,8 @@ struct Report {
 pub(crate) struct Selection<'a> {
     /// Parts of names; empty for all
     pub(crate) filters: &'a [String],
-    /// A part of the slow tests, in place of the default run
-    pub(crate) part: Option<Part>,
+    /// The tier or the part; without one, the named scenarios run with any back end that they can have
+    pub(crate) scope: Option<Scope>,
     /// Back end whose share of a whole run is selected
     pub(crate) share_of: Option<Backend>,
     /// Stage of a whole run; none for the scenarios of all, with generous limits
@@ -71,7 +71,7 @@ pub(crate) struct Selection<'a> {
 /// Stage of a whole run
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Stage {
-    /// Scenarios that need most of a CPU; they run beside the unit tests
+    /// Scenarios that need most of a CPU; in the gate, they run beside the simulations
     Early,
     /// Scenarios that pass on a busy machine
     Together,
@@ -86,11 +86,12 @@ impl Selection<'_> {
         let mut shares = [Backend::OpenVswitch, Backend::Bridge]
             .into_iter()
             .filter(|backend| self.share_of.is_none_or(|share| share == *backend));
-        let is_selected = match self.filters {
-            [] => shares.any(|backend| run.is_in(self.part, backend)),
-            filters => run.is_named(filters) && shares.any(|backend| run.backend(Some(backend)) == backend),
+        let is_selected = match self.scope {
+            Some(scope) => shares.any(|backend| run.is_in(scope, backend)),
+            None => shares.any(|backend| run.backend(Some(backend)) == backend),
         };
         is_selected
+            && (self.filters.is_empty() || run.is_named(self.filters))
             && self.stage.is_none_or(|stage| stage == self.stage_of(run))
             && self.backend.is_none_or(|backend| backend == self.backend_of(run))
     }
@@ -102,10 +103,8 @@ impl Selection<'_> {
     fn stage_of(&self, run: &Run) -> Stage {
         match run.scenario.timed {
             Timed::Always => Stage::Alone,
-            Timed::InAll if self.part == Some(Part::Timed) || !self.filters.is_empty() => Stage::Alone,
-            Timed::InAll | Timed::Never
-                if run.scenario.is_early && self.filters.is_empty() && self.part.is_none() =>
-            {
+            Timed::InAll if matches!(self.scope, None | Some(Scope::Part(Part::Timed))) => Stage::Alone,
+            Timed::InAll | Timed::Never if run.scenario.is_early && self.scope == Some(Scope::Gate) => {
                 Stage::Early
             }
             Timed::InAll | Timed::Never if run.scenario.has_cluster() => Stage::Clusters,
@@ -305,10 +304,11 @@ pub(crate) fn list() {
     let has = if ovs::is_here() { "has" } else { "has no" };
     println!("this kernel {has} Open vSwitch");
     for run in runs() {
-        let gate = match run.gate {
-            Gate::Default => "default",
-            Gate::Part(part) => &part.to_string(),
-            Gate::Tool => "-",
+        let home = match run.home {
+            Home::Tiers if subjects::has_scenario(&run.to_string()) => &Scope::Quick.to_string(),
+            Home::Tiers => &Scope::Gate.to_string(),
+            Home::Part(part) => &part.to_string(),
+            Home::OnRequest | Home::Tool => "-",
         };
         let timed = if run.scenario.timed == Timed::Never {
             "-"
@@ -316,7 +316,7 @@ pub(crate) fn list() {
             "timed"
         };
         println!(
-            "{run:<34} {gate:<13} {timed:<5} {:<12} {}",
+            "{run:<34} {home:<13} {timed:<5} {:<12} {}",
             run.kernel().to_string(),
             run.scenario.about
         );

@@ -10,7 +10,7 @@ use lab::requirement::Kernel;
 pub(crate) use lab::requirement::is_guest;
 use lab::topology::Lab;
 use lab::wait::scaled;
-use parts::Part;
+use parts::{Part, Scope, subjects};
 
 use crate::list::AGAIN_WITH_UNSTABLE;
 
@@ -102,53 +102,70 @@ pub(crate) struct Run {
     /// Version of Docker on the hosts, if they have any
     pub(crate) docker: Release,
     /// The run that it belongs to
-    pub(crate) gate: Gate,
+    pub(crate) home: Home,
 }
 
 /// The run that a scenario belongs to
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Gate {
-    /// `cargo xtask test`
-    Default,
+pub(crate) enum Home {
+    /// The quick tests if a subject names it, and the gate for what these leave
+    Tiers,
     Part(Part),
+    /// None: it runs only by its whole name, since it needs more than the usual sources of packages
+    OnRequest,
     /// None: it is no test
     Tool,
 }
 
 impl Run {
-    /// Returns true if a part, or else the default run, has it with this back end
-    pub(crate) fn is_in(&self, part: Option<Part>, backend: Backend) -> bool {
+    /// Returns true if a tier or a part has it with this back end
+    pub(crate) fn is_in(&self, scope: Scope, backend: Backend) -> bool {
         let native = Backend::of_this_machine();
         let is_first_choice = self.kernel().suits(backend, native, false);
         let is_useful = self.kernel().suits(backend, native, true);
-        match (part, self.gate) {
-            (None, Gate::Default) => is_first_choice,
-            (Some(part), Gate::Part(own)) if part == own => is_useful,
-            (Some(Part::Hosts), Gate::Default) => is_useful && !is_first_choice,
-            (Some(Part::Unstable), Gate::Default) => {
+        let is_quick = self.is_quick(backend, native);
+        match (scope, self.home) {
+            (Scope::Quick, Home::Tiers) => is_quick || self.is_on_debians_kernel(backend),
+            // Debian's kernel lacks the tables of weaved, so a run there does not replace the one in the lab's guest.
+            (Scope::Gate, Home::Tiers) => is_first_choice && !is_quick,
+            (Scope::Part(part), Home::Part(own)) if part == own => is_useful,
+            (Scope::Part(Part::Hosts), Home::Tiers) => is_useful && !is_first_choice && !is_quick,
+            (Scope::Part(Part::Unstable), Home::Tiers) => {
                 is_first_choice && AGAIN_WITH_UNSTABLE.contains(&self.scenario.name)
             }
-            (Some(Part::Timed), gate) => {
+            (Scope::Part(Part::Timed), home) => {
                 // One after the other, the slow scenarios have no time for a guest that they can do without.
-                let has_backend = match gate {
-                    Gate::Default => is_first_choice,
-                    Gate::Part(_) | Gate::Tool => backend == self.backend(Some(native)),
+                let has_backend = match home {
+                    Home::Tiers => is_first_choice,
+                    Home::Part(_) | Home::OnRequest | Home::Tool => backend == self.backend(Some(native)),
                 };
                 let repeats_newest_docker =
-                    gate == Gate::Part(Part::Docker) && self.docker == Release::Installed;
+                    home == Home::Part(Part::Docker) && self.docker == Release::Installed;
                 self.scenario.timed != Timed::Never && has_backend && !repeats_newest_docker
             }
             (_, _) => false,
         }
     }
 
+    /// Returns true if the quick tests have it with this back end on the machine's own kernel
+    fn is_quick(&self, backend: Backend, native: Backend) -> bool {
+        let needs_guest = backend == Backend::OpenVswitch && native == Backend::Bridge;
+        let has_backend = backend == self.backend(Some(native));
+        has_backend && !needs_guest && subjects::has_scenario(&self.to_string())
+    }
+
+    fn is_on_debians_kernel(&self, backend: Backend) -> bool {
+        backend == Backend::OpenVswitch && subjects::ON_DEBIANS_KERNEL.contains(&self.to_string().as_str())
+    }
+
     /// Returns true if one of these texts is a part of its name or, after `=`, all of it
     pub(crate) fn is_named(&self, filters: &[String]) -> bool {
         let name = self.to_string();
-        self.gate != Gate::Tool
-            && filters.iter().any(|filter| {
-                name.contains(filter.as_str()) || filter.strip_prefix('=') == Some(self.scenario.name)
-            })
+        let matches = |filter: &String| match filter.strip_prefix('=') {
+            Some(whole) => whole == name || whole == self.scenario.name,
+            None => self.home != Home::OnRequest && name.contains(filter.as_str()),
+        };
+        self.home != Home::Tool && filters.iter().any(matches)
     }
 
     /// Returns the required kernel

@@ -351,7 +351,10 @@ impl Driver {
             Kernel::Guest if args.measure.iter().any(|measure| measure == "policies") => {
                 self.run_in(&Guest::new(args.limit()), words)
             }
-            Kernel::Guest => self.run_in(&Guest::new(args.limit()).with_debians_kernel(), words),
+            Kernel::Guest => self.run_in(
+                &Guest::new(args.limit()).with_user_mode(crate::guest::UserMode::Debian),
+                words,
+            ),
             Kernel::Native | Kernel::Both => run(Command::new("env").args(self.arguments_of_env(words))),
         }
     }

@@ -1,12 +1,15 @@
 //! Builds of this workspace, and their output directories.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context as _, Result};
 use serde::Deserialize;
 
 use crate::command::{cargo, output, run};
+
+/// Programs of the product
+pub(crate) const PRODUCT: [&str; 5] = ["weaved", "weavectl", "weave-docker", "weave-cni", "weave-kube"];
 
 /// Packages of this workspace, its directory, and the one of cargo's output
 #[derive(Debug, Deserialize)]
@@ -16,14 +19,46 @@ pub(crate) struct Workspace {
     pub(crate) root: PathBuf,
     #[serde(rename = "target_directory")]
     target: PathBuf,
-    packages: Vec<Package>,
+    /// Its members
+    pub(crate) packages: Vec<Package>,
 }
 
 /// A package of this workspace
 #[derive(Debug, Deserialize)]
-struct Package {
-    name: String,
+pub(crate) struct Package {
+    /// Name for cargo's `--package`
+    pub(crate) name: String,
     version: String,
+    manifest_path: PathBuf,
+    targets: Vec<Target>,
+}
+
+/// A library, program, test or example of a package
+#[derive(Debug, Deserialize)]
+struct Target {
+    name: String,
+    kind: Vec<String>,
+}
+
+impl Package {
+    /// Returns the directory of its manifest
+    pub(crate) fn directory(&self) -> &Path {
+        self.manifest_path.parent().unwrap_or(&self.manifest_path)
+    }
+
+    /// Returns true if it has one of these programs
+    pub(crate) fn has_program(&self, names: &[&str]) -> bool {
+        self.targets_of("bin").any(|name| names.contains(&name))
+    }
+
+    fn has_library(&self) -> bool {
+        self.targets_of("lib").next().is_some()
+    }
+
+    fn targets_of(&self, kind: &'static str) -> impl Iterator<Item = &str> {
+        let of_kind = self.targets.iter().filter(move |target| target.kind == [kind]);
+        of_kind.map(|target| target.name.as_str())
+    }
 }
 
 impl Workspace {
@@ -38,6 +73,33 @@ impl Workspace {
         let daemon = self.packages.iter().find(|package| package.name == "daemon");
         let daemon = daemon.context("the workspace has no package daemon")?;
         Ok(&daemon.version)
+    }
+
+    /// Returns cargo's arguments for these packages, with the features of the whole workspace
+    ///
+    /// Cargo unites the features of all selected packages. Those without a library depend on all that matters, and
+    /// cost nothing unless one of their targets is named.
+    pub(crate) fn selection_of_packages(&self, packages: &[&Package]) -> Vec<String> {
+        let is_selected = |package: &&Package| {
+            !package.has_library() || packages.iter().any(|wanted| wanted.name == package.name)
+        };
+        let selected = self.packages.iter().filter(is_selected);
+        selected
+            .map(|package| format!("--package={}", package.name))
+            .collect()
+    }
+
+    /// Returns cargo's arguments for the tests of these packages, and of no others
+    pub(crate) fn selection_of_tests(&self, packages: &[&Package]) -> Vec<String> {
+        let mut arguments = self.selection_of_packages(packages);
+        if packages.iter().any(|package| package.has_library()) {
+            arguments.push("--lib".to_owned());
+        }
+        for kind in ["bin", "test"] {
+            let names = packages.iter().flat_map(|package| package.targets_of(kind));
+            arguments.extend(names.map(|name| format!("--{kind}={name}")));
+        }
+        arguments
     }
 
     /// Returns the path of a program of the development build
@@ -58,7 +120,7 @@ impl Workspace {
     }
 }
 
-/// Returns the command that builds these programs, or with `--bins` all, as the tests need them
+/// Returns the command that builds these programs as the tests need them
 ///
 /// The demo is an example: like a test, it selects the features of all development dependencies. With other features
 /// of shared crates, this build and [`all`] would each start from the beginning.
@@ -70,14 +132,21 @@ pub(crate) fn programs(selection: &[&str]) -> Command {
     command
 }
 
-/// Builds all programs of the workspace
+/// Builds the programs of the product and the lab
 pub(crate) fn all_programs() -> Result<()> {
-    run(&mut programs(&["--bins"]))
+    run(&mut with_product(&[]))
 }
 
-/// Builds all programs and tests of the workspace
+/// Builds these programs, and all tests of the workspace
 pub(crate) fn all() -> Result<()> {
-    run(&mut programs(&["--bins", "--tests"]))
+    run(&mut with_product(&["--tests"]))
+}
+
+fn with_product(selection: &[&str]) -> Command {
+    let mut command = programs(selection);
+    command.args(PRODUCT.map(|name| format!("--bin={name}")));
+    command.arg("--bin=weave-lab");
+    command
 }
 
 /// Builds the test with this name, and returns its program
@@ -86,10 +155,6 @@ pub(crate) fn test_program(test: &str) -> Result<PathBuf> {
     struct Message {
         executable: Option<PathBuf>,
         target: Option<Target>,
-    }
-    #[derive(Deserialize)]
-    struct Target {
-        name: String,
     }
     let line = [
         "test",

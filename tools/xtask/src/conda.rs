@@ -7,6 +7,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 
 use crate::command::{run_quietly, sha256};
+use crate::mirror;
 use crate::setup::{Needed, setup_only};
 
 /// The name of a file, and its SHA-256
@@ -17,10 +18,13 @@ pub(crate) const HELM: Package = (
     "3ffe57d53a8e727ac8c896efad0c2cd334bda2aa9d79332a0b63beccbbff693b",
 );
 
-const CHANNEL: &str = "https://conda.anaconda.org/conda-forge/linux-64";
-
 const NEEDED: &[Needed] = &[
     ("curl", "curl", "downloads packages of conda-forge"),
+    (
+        "pip3",
+        "python3-pip",
+        "downloads the library that knows their address",
+    ),
     ("unzip", "unzip", "unpacks them"),
     ("zstd", "zstd", "unpacks them"),
     ("bzip2", "bzip2", "unpacks them"),
@@ -39,7 +43,7 @@ pub(crate) fn provide(directory: &Path, packages: &[Package]) -> Result<()> {
         let done = directory.join(format!("{name}.unpacked"));
         if !done.exists() {
             println!("downloading {name}");
-            fetch(directory, name, hash).with_context(|| format!("cannot get {CHANNEL}/{name}"))?;
+            fetch(directory, name, hash).with_context(|| format!("cannot get {name} of conda-forge"))?;
             fs::write(done, "")?;
         }
     }
@@ -58,7 +62,7 @@ fn fetch(directory: &Path, name: &str, hash: &str) -> Result<()> {
         "3",
         "--output",
     ]);
-    run_quietly(curl.arg(&file).arg(format!("{CHANNEL}/{name}")))?;
+    run_quietly(curl.arg(&file).arg(format!("{}/{name}", mirror::conda_forge()?)))?;
     ensure!(sha256(&file)? == hash, "its SHA-256 is not {hash}");
     run_quietly(
         Command::new("sh")

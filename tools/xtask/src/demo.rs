@@ -7,10 +7,11 @@ use clap::ValueEnum;
 
 use crate::build::{self, Workspace};
 use crate::command::{quoted, run};
-use crate::guest::{Guest, WHOLE_RUN};
+use crate::guest::{Guest, UserMode, WHOLE_RUN};
 use crate::runs::has_open_vswitch;
-use crate::setup::setup_for_demo;
+use crate::setup::{ensure_root_for_hosts, setup_for_demo};
 use crate::stage::Stages;
+use crate::threads;
 
 /// Demonstration beside the usual one
 #[derive(Debug, Clone, Copy, ValueEnum)]
@@ -39,15 +40,16 @@ pub(crate) fn kubernetes() -> Result<()> {
 pub(crate) fn demo() -> Result<()> {
     let workspace = Workspace::find()?;
     let mut stages = Stages::default();
-    stages.run("setup", setup_for_demo)?;
-    stages.run("build", || {
-        run(&mut build::programs(&["--bin=weaved", "--bin=weavectl"]))
-    })?;
+    ensure_root_for_hosts()?;
+    let download = || setup_for_demo().and_then(|()| UserMode::Debian.provide_if_needed());
+    let build = || run(&mut build::programs(&["--bin=weaved", "--bin=weavectl"]));
+    // One waits for the network, the other for the CPUs.
+    stages.run("setup and build", || threads::both(download, build))?;
     let path = |name| quoted(&workspace.program(name).to_string_lossy());
     let line = format!("WEAVE_BIN_DIR={} {}", path(""), path("examples/demo"));
     if !has_open_vswitch() {
         stages.run("three hosts on a kernel with Open vSwitch", || {
-            Guest::new(WHOLE_RUN).with_debians_kernel().run(&line)
+            Guest::new(WHOLE_RUN).with_user_mode(UserMode::Debian).run(&line)
         })?;
     }
     stages.run("three hosts on this kernel", || {

@@ -84,9 +84,9 @@ impl Guest {
         self
     }
 
-    /// Selects Debian's User Mode Linux, which needs no build
-    pub(crate) fn with_debians_kernel(mut self) -> Self {
-        self.user_mode = UserMode::Debian;
+    /// Selects a build of User Mode Linux
+    pub(crate) fn with_user_mode(mut self, user_mode: UserMode) -> Self {
+        self.user_mode = user_mode;
         self
     }
 
@@ -119,7 +119,10 @@ impl Guest {
             Some(_) if self.clock != Clock::Real => COUNTED,
             Some(_) | None => slowness,
         };
-        let tools = kernel.as_ref().map(ReleaseKernel::tools).unwrap_or_default();
+        let tools = match &kernel {
+            Some(kernel) => kernel.tools(),
+            None => self.user_mode.tools().to_owned(),
+        };
         let script = format!("export WEAVE_LAB_SLOWNESS={by_own_clock}\n{tools}{script}");
         let files = Files::create(&script, &modules)?;
         let command = match kernel {

@@ -7,7 +7,7 @@ use anyhow::Result;
 use crate::build::Workspace;
 use crate::command::{cargo, run};
 use crate::stage::Stages;
-use crate::{bpf, cache, daemon_parts, docs, language, public_items, purity, scripts};
+use crate::{bpf, cache, daemon_parts, docs, features, language, public_items, purity, scripts};
 
 /// Later versions take longer to build, and need a newer Rust than this workspace
 const CARGO_SHEAR: &str = "cargo-shear@1.7.0";
@@ -16,30 +16,12 @@ const CARGO_SHEAR: &str = "cargo-shear@1.7.0";
 pub(crate) fn lint(is_quick: bool) -> Result<()> {
     let workspace = Workspace::find()?;
     let mut stages = Stages::default();
-    stages.attempt("formatting", || {
-        run(cargo().args(["fmt", "--all", "--check"]))?;
-        for separate in ["tools/book/Cargo.toml", "testing/fuzz/Cargo.toml"] {
-            run(cargo().args(["fmt", "--check", "--manifest-path", separate]))?;
-        }
-        run(Command::new("rustfmt").args(["--check", "--edition=2024", "testing/mixed/main.rs"]))
-    });
-    stages.attempt("language", || language::check(&workspace));
-    stages.attempt("spelling", || language::spelling(&workspace));
-    stages.attempt("scripts", || scripts::check(&workspace));
+    texts(&mut stages, &workspace);
+    code(&mut stages, &workspace);
+    stages.attempt("features", || features::check(&workspace));
     stages.attempt("public items", || public_items::check(&workspace));
     stages.attempt("pure crates", purity::check);
-    stages.attempt("parts of the daemon", || daemon_parts::check(&workspace));
     stages.attempt("BPF objects", || bpf::check(&workspace));
-    stages.attempt("clippy", || {
-        run(cargo().args([
-            "clippy",
-            "--workspace",
-            "--all-targets",
-            "--quiet",
-            "--",
-            "--deny=warnings",
-        ]))
-    });
     stages.attempt("clippy for the benchmark with valgrind", || {
         // Cargo does not include it in all targets. The whole workspace: another selection builds with other features.
         run(cargo().args([
@@ -51,7 +33,6 @@ pub(crate) fn lint(is_quick: bool) -> Result<()> {
             "--deny=warnings",
         ]))
     });
-    stages.attempt("documentation for users", || docs::check(&workspace));
     if is_quick {
         println!("only without --quick: unused dependencies, fuzz targets, a test of the checks of scripts");
     } else {
@@ -60,6 +41,49 @@ pub(crate) fn lint(is_quick: bool) -> Result<()> {
         stages.attempt("fuzz targets", || fuzz_targets(&workspace));
     }
     stages.conclude()
+}
+
+/// Runs the checks that take seconds; cargo repeats clippy only for changed crates and those above them
+pub(crate) fn changed(workspace: &Workspace, has_rust: bool) -> Result<()> {
+    let mut stages = Stages::default();
+    texts(&mut stages, workspace);
+    if has_rust {
+        code(&mut stages, workspace);
+    }
+    stages.conclude()
+}
+
+fn texts(stages: &mut Stages, workspace: &Workspace) {
+    stages.attempt("language", || language::check(workspace));
+    stages.attempt("spelling", || language::spelling(workspace));
+    stages.attempt("scripts", || scripts::check(workspace));
+    stages.attempt("documentation for users", || docs::check(workspace));
+}
+
+fn code(stages: &mut Stages, workspace: &Workspace) {
+    stages.attempt("formatting", || {
+        run(cargo().args(["fmt", "--all", "--check"]))?;
+        for separate in ["tools/book/Cargo.toml", "testing/fuzz/Cargo.toml"] {
+            run(cargo()
+                .args(["fmt", "--check", "--manifest-path"])
+                .arg(workspace.root.join(separate)))?;
+        }
+        let mixed = workspace.root.join("testing/mixed/main.rs");
+        run(Command::new("rustfmt")
+            .args(["--check", "--edition=2024"])
+            .arg(mixed))
+    });
+    stages.attempt("parts of the daemon", || daemon_parts::check(workspace));
+    stages.attempt("clippy", || {
+        run(cargo().args([
+            "clippy",
+            "--workspace",
+            "--all-targets",
+            "--quiet",
+            "--",
+            "--deny=warnings",
+        ]))
+    });
 }
 
 fn fuzz_targets(workspace: &Workspace) -> Result<()> {

@@ -2,9 +2,11 @@
 //!
 //! ```text
 //!  demo ───► setup ─► build ─► three hosts, shown
-//!  test ───► setup ─► rest of that build ─► unit tests ─► scenarios together ─► timed scenarios alone
+//!  check ──► changed paths ─► their unit tests ─► lint ─► the scenarios of their subjects
+//!  test ───► setup ─► rest of that build ─► unit tests, beside the scenarios of all subjects
+//!  gate ───► the same build ─► all seeds, guest, last release ─► the other scenarios, beside the lint
 //!  test --part ─► the same build ─► one part of the slow tests
-//!  lint ───► static checks, which `test --lint` runs beside the scenarios
+//!  lint ───► static checks
 //!  docs ───► weave-book ─► website in target/book
 //!  package ─► static programs ─► .deb, .rpm, tarball, container image
 //!  release ─► package for amd64 and arm64 ─► SBOM, joint images, chart ─► the main job on arm64
@@ -16,6 +18,7 @@
 // This program prints its results.
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::Result;
@@ -29,12 +32,14 @@ mod bench;
 mod bpf;
 mod build;
 mod cache;
+mod check;
 mod cni_callers;
 mod command;
 mod conda;
 mod daemon_parts;
 mod demo;
 mod docs;
+mod features;
 mod fuzz;
 mod guest;
 mod installed;
@@ -66,7 +71,7 @@ mod threads;
 mod unit_tests;
 mod vagrant;
 
-use self::guest::{Guest, KernelOf, WHOLE_RUN};
+use self::guest::{Guest, KernelOf, UserMode, WHOLE_RUN};
 use self::runs::Backend;
 
 /// Set up, test and demonstrate this project
@@ -84,7 +89,15 @@ enum Task {
         /// Show something else
         topic: Option<demo::Topic>,
     },
-    /// Run unit tests, then every scenario with real hosts
+    /// Run the unit tests, the lint and the quick scenarios of what you have changed
+    Check {
+        /// Files or directories; default: those that differ from the commit of --since
+        paths: Vec<PathBuf>,
+        /// Commit to compare with
+        #[arg(long, value_name = "COMMIT", default_value = "HEAD", conflicts_with = "paths")]
+        since: String,
+    },
+    /// Run the quick tests: all unit tests, and scenarios with real hosts for each subject
     #[command(after_help = TEST_EXAMPLES)]
     Test {
         /// Run only scenarios whose names contain one of these, and no unit tests; =NAME stands for a whole name
@@ -93,7 +106,7 @@ enum Task {
         /// Run only this part of the slow tests; can be repeated
         #[arg(long, conflicts_with_all = ["scenarios", "all", "kernel_of", "lint"])]
         part: Vec<Part>,
-        /// After the default run, run each part of the slow tests
+        /// After the quick tests, run the gate and each part of the slow tests
         #[arg(long, conflicts_with = "scenarios")]
         all: bool,
         /// Run scenarios in a virtual machine with the kernel of this release, by default those about the datapath
@@ -102,7 +115,7 @@ enum Task {
         /// Run scenarios only with this back end; default: with both
         #[arg(long)]
         backend: Option<Backend>,
-        /// Also run `cargo xtask lint --quick` while scenarios wait
+        /// Also run `cargo xtask lint --quick`
         #[arg(long, conflicts_with = "kernel_of")]
         lint: bool,
         /// Run the main job with the programs that `cargo install` makes of the last commit
@@ -114,6 +127,15 @@ enum Task {
         /// Build a release, run it on arm64, and publish it to a registry on loopback
         #[arg(long, exclusive = true)]
         release: bool,
+        /// Run the main job on Ubuntu's kernels, and the package on Ubuntu; WEAVE_UBUNTU_MIRROR names their source
+        #[arg(long, exclusive = true)]
+        ubuntu: bool,
+    },
+    /// Run the rest of what a change has to pass after `test`: further scenarios, all seeds, and the lint
+    Gate {
+        /// Run scenarios only with this back end; default: with both
+        #[arg(long)]
+        backend: Option<Backend>,
     },
     /// Measure every path between two hosts, compared with the kernel's own VXLAN
     Bench(bench::Args),
@@ -127,7 +149,7 @@ enum Task {
     },
     /// Build the documentation as a website in target/book, and that of the code in target/doc
     Docs,
-    /// Install missing requirements of the demo and the tests
+    /// Install missing requirements of the demo, the quick tests and the gate
     Setup,
     /// Build packages for users in target/package: .deb, .rpm, tarball and container image
     #[command(after_help = MAINTAINER)]
@@ -157,6 +179,9 @@ enum Task {
         /// Use the kernel of this release, in a virtual machine; default: User Mode Linux
         #[arg(long, value_name = "RELEASE")]
         kernel_of: Option<KernelOf>,
+        /// Use Debian's User Mode Linux, as the demo and the quick tests do; default: the lab's own
+        #[arg(long, conflicts_with = "kernel_of")]
+        quick: bool,
         /// The command
         #[arg(trailing_var_arg = true, allow_hyphen_values = true, required = true)]
         command: Vec<String>,
@@ -167,9 +192,9 @@ const MAINTAINER: &str = "The variable WEAVE_MAINTAINER sets the maintainer of t
 
 const TEST_EXAMPLES: &str = "\
 Examples:
-  cargo xtask test                      all tests required for a change
+  cargo xtask test                      the quick tests; `cargo xtask gate` has the rest for a change
   cargo xtask test --part upgrades      one part of the slow tests
-  cargo xtask test --all                the default run, and all parts in turn
+  cargo xtask test --all                the quick tests, the gate, and all parts in turn
   cargo xtask test mtu restart          scenarios with one of these texts in their names, on both back ends
   cargo xtask test --kernel-of=trixie   scenarios about the datapath, on the kernel of Debian 13";
 
@@ -183,40 +208,46 @@ fn main() -> ExitCode {
         Task::Test { release: true, .. } => package::release::test(),
         Task::Test { addresses: true, .. } => addresses::simulate(10_000),
         Task::Test { part, backend, .. } if !part.is_empty() => slow::test(&part, Backend::selected(backend)),
+        Task::Test { ubuntu: true, .. } => slow::test_on_ubuntu(),
+        Task::Test {
+            all: true, backend, ..
+        } => test_all(Backend::selected(backend)),
         Task::Test {
             scenarios,
-            all,
             kernel_of: None,
             backend,
             lint,
             ..
-        } => {
-            let backends = Backend::selected(backend);
-            let default_run = test::test(&scenarios, backends, lint);
-            match all {
-                true => slow::test(Part::value_variants(), backends).and(default_run),
-                false => default_run,
-            }
-        }
+        } => match scenarios.as_slice() {
+            [] => test::quick(Backend::selected(backend), lint),
+            names => test::named(names, Backend::selected(backend), lint),
+        },
         Task::Test {
             scenarios,
             kernel_of: Some(release),
             backend,
             ..
         } => slow::test_on(release, &scenarios, Backend::selected(backend)),
+        Task::Check { paths, since } => check::check(&paths, &since),
+        Task::Gate { backend } => test::gate(Backend::selected(backend)),
         Task::Bench(args) => bench::bench(&args),
         Task::Fuzz(args) => fuzz::fuzz(&args),
         Task::Lint { quick } => lint::lint(quick),
         Task::Docs => docs::docs(),
         Task::Setup => setup::setup()
-            .and_then(|()| requirements::download_usual())
-            .and_then(|()| requirements::provide_guest()),
+            .and_then(|()| requirements::download_for_quick_tests())
+            .and_then(|()| requirements::download_for_gate())
+            .and_then(|()| UserMode::Own.provide_if_needed()),
         Task::Package { formats } => package::package(&formats),
         Task::Release { registry } => package::release::release(&registry),
         Task::Snapshot { version } => snapshot::snapshot(&version),
         Task::PublicItems => public_items::print(),
         Task::Vagrant(args) => vagrant::vagrant(&args),
-        Task::Guest { kernel_of, command } => in_guest(kernel_of, &command),
+        Task::Guest {
+            kernel_of,
+            quick,
+            command,
+        } => in_guest(kernel_of, quick, &command),
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,
@@ -227,10 +258,21 @@ fn main() -> ExitCode {
     }
 }
 
-fn in_guest(kernel_of: Option<KernelOf>, command: &[String]) -> Result<()> {
+/// Runs both tiers and all parts, also after one has failed
+fn test_all(backends: &[Backend]) -> Result<()> {
+    let mut stages = stage::Stages::default();
+    stages.attempt("the quick tests", || test::quick(backends, false));
+    stages.attempt("the gate", || test::gate(backends));
+    stages.attempt("the parts", || slow::test(Part::value_variants(), backends));
+    stages.conclude()
+}
+
+fn in_guest(kernel_of: Option<KernelOf>, is_quick: bool, command: &[String]) -> Result<()> {
     setup::setup()?;
     let words: Vec<String> = command.iter().map(|word| command::quoted(word)).collect();
+    let user_mode = if is_quick { UserMode::Debian } else { UserMode::Own };
     Guest::new(WHOLE_RUN)
+        .with_user_mode(user_mode)
         .with_kernel_of(kernel_of)
         .run(&words.join(" "))
 }

@@ -4,8 +4,11 @@ use std::process::Command;
 use std::sync::Mutex;
 
 use anyhow::{Context as _, Result, anyhow};
+use serde::Deserialize;
 
-use crate::command::{output, run_quietly};
+use crate::build::Workspace;
+use crate::command::{is_installed, output, run_quietly};
+use crate::python;
 
 /// Variable with a mirror of Debian, for a machine whose apt has none
 const DEBIAN: &str = "WEAVE_DEBIAN_MIRROR";
@@ -33,6 +36,43 @@ pub(crate) fn debian() -> Result<String> {
 /// Returns the mirror of Ubuntu's archive
 pub(crate) fn ubuntu() -> Result<String> {
     variable(UBUNTU).with_context(|| format!("this needs packages of Ubuntu; set {UBUNTU} to a mirror"))
+}
+
+/// Returns the directory of conda-forge's packages for amd64
+pub(crate) fn conda_forge() -> Result<String> {
+    #[derive(Deserialize)]
+    struct Settings {
+        channels: Vec<String>,
+    }
+    if let Some(alias) = variable("CONDA_CHANNEL_ALIAS") {
+        return Ok(format!("{}/conda-forge/linux-64", alias.trim_end_matches('/')));
+    }
+    let Some(client) = ["micromamba", "mamba", "conda"]
+        .into_iter()
+        .find(|name| is_installed(name))
+    else {
+        return default_of_conda();
+    };
+    let mut info = Command::new(client);
+    let text = output(info.args(["info", "--json"]).env("CONDA_CHANNELS", "conda-forge"))?;
+    let settings: Settings =
+        serde_json::from_str(&text).with_context(|| format!("{client} lists no channels"))?;
+    let mut channels = settings.channels.into_iter();
+    channels
+        .find(|channel| channel.ends_with("/linux-64"))
+        .with_context(|| format!("{client} has no channel for amd64; set CONDA_CHANNEL_ALIAS to a mirror"))
+}
+
+/// Asks the library of conda's own clients, for a machine that has none of them and so no settings for them
+fn default_of_conda() -> Result<String> {
+    let library = python::cached(&Workspace::find()?, "conda-requirements.txt")?;
+    let script = "import rattler; print(rattler.Channel('conda-forge').base_url)";
+    let channel = output(
+        Command::new("python3")
+            .args(["-c", script])
+            .env("PYTHONPATH", library),
+    )?;
+    Ok(format!("{}/linux-64", channel.trim_end_matches(['\n', '/'])))
 }
 
 fn variable(name: &str) -> Option<String> {

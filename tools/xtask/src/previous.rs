@@ -65,7 +65,7 @@ pub(crate) fn programs(releases: &[Release]) -> Result<()> {
     )
 }
 
-/// Like [`programs`], for weaved and weavectl of the latest release; the others would double the default run's wait
+/// Like [`programs`], for weaved and weavectl of the latest release; the others would double the gate's wait
 pub(crate) fn latest_daemon() -> Result<()> {
     provide(
         &[releases::LATEST],

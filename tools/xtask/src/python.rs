@@ -22,11 +22,15 @@ pub(crate) fn packages(name: &str) -> Result<()> {
 
 /// Returns the program of a checker in `tools/xtask/tools/requirements.txt`; downloads them at the first call
 pub(crate) fn tool(workspace: &Workspace, name: &str) -> Result<PathBuf> {
-    let list = workspace.root.join("tools/xtask/tools/requirements.txt");
-    let directory = cache::entry(&format!("pip-{:.12}", sha256(&list)?), |directory| {
+    Ok(cached(workspace, "requirements.txt")?.join("bin").join(name))
+}
+
+/// Returns the directory with the packages of a list in `tools/xtask/tools`; downloads them at the first call
+pub(crate) fn cached(workspace: &Workspace, list: &str) -> Result<PathBuf> {
+    let list = workspace.root.join("tools/xtask/tools").join(list);
+    cache::entry(&format!("pip-{:.12}", sha256(&list)?), |directory| {
         install(&list, directory)
-    })?;
-    Ok(directory.join("bin").join(name))
+    })
 }
 
 /// docker-py's own tests: independent tests of a client of Docker's API

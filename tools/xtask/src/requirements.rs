@@ -5,7 +5,7 @@
 use anyhow::Result;
 
 use crate::guest::{KernelOf, UserMode};
-use crate::runs::has_open_vswitch;
+use crate::release::Release;
 use crate::setup::{Needed, setup_only};
 use crate::suite::Suite;
 use crate::{cni_callers, kubernetes, newest, nft_versions, package, previous, python, systems};
@@ -24,20 +24,17 @@ const UPGRADES_FROM_LATEST: [&str; 4] = [
     "upgrade-policy-labels",
 ];
 
-/// Provides the downloads of the default run, which need no build of the lab to be known
-pub(crate) fn download_usual() -> Result<()> {
+/// Provides the downloads of the quick tests, which need no build of the lab to be known
+pub(crate) fn download_for_quick_tests() -> Result<()> {
+    newest::docker(Suite::Stable)?;
+    UserMode::Debian.provide_if_needed()
+}
+
+/// Provides the downloads of the gate, which need no build of the lab to be known
+pub(crate) fn download_for_gate() -> Result<()> {
     newest::docker(Suite::Stable)?;
     kubernetes::download(Suite::Stable)?;
     python::packages("schemathesis")
-}
-
-/// Builds the kernel of the guests, if this machine needs them
-pub(crate) fn provide_guest() -> Result<()> {
-    if has_open_vswitch() {
-        Ok(())
-    } else {
-        UserMode::Own.provide()
-    }
 }
 
 /// Provides what the scenarios with these whole names need, except for a guest
@@ -61,7 +58,10 @@ pub(crate) fn provide(names: &[String], suite: Suite) -> Result<()> {
     }
     if has(&["package", "docker-image"]) {
         package::package(&[])?;
-        systems::systems()?;
+        systems::systems(&[Release::Bookworm, Release::Trixie])?;
+    }
+    if has(&["ubuntu"]) {
+        systems::systems(&[Release::Noble])?;
     }
     if has(&["package-rollback"]) {
         previous::debian_package()?;

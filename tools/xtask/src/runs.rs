@@ -5,11 +5,11 @@ use std::process::Command;
 
 use anyhow::Result;
 use clap::ValueEnum;
-use parts::Part;
+use parts::Scope;
 
 use crate::build::Workspace;
 use crate::command::{output, quoted, run_labeled, run_quietly};
-use crate::guest::{Guest, KernelOf, WHOLE_RUN};
+use crate::guest::{Guest, KernelOf, UserMode, WHOLE_RUN};
 use crate::report::Reports;
 use crate::threads;
 
@@ -55,12 +55,40 @@ pub(crate) fn has_open_vswitch() -> bool {
 /// Scenarios to run
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Selection<'a> {
-    /// Parts of names; empty for a whole run
+    /// Parts of names; empty for the whole scope
     pub(crate) filters: &'a [String],
-    /// A part of the slow tests, in place of the default run
-    pub(crate) part: Option<Part>,
+    /// The tier or the part; without one, scenarios run with each back end that they can have
+    pub(crate) scope: Option<Scope>,
     /// Back ends of the hosts
     pub(crate) backends: &'a [Backend],
+}
+
+impl<'a> Selection<'a> {
+    /// Selects a whole tier or part
+    pub(crate) const fn of(scope: Scope, backends: &'a [Backend]) -> Self {
+        Self {
+            filters: &[],
+            scope: Some(scope),
+            backends,
+        }
+    }
+
+    /// Selects scenarios by parts of their names
+    pub(crate) const fn named(filters: &'a [String], backends: &'a [Backend]) -> Self {
+        Self {
+            filters,
+            scope: None,
+            backends,
+        }
+    }
+
+    /// Returns the kernel of its guests; the quick tests build none
+    fn user_mode(self) -> UserMode {
+        match self.scope {
+            Some(Scope::Quick) => UserMode::Debian,
+            Some(Scope::Gate | Scope::Part(_)) | None => UserMode::Own,
+        }
+    }
 }
 
 /// The scenarios of one stage and back end, which several workers share
@@ -156,7 +184,7 @@ impl Runs {
         let mut arguments = self.arguments(queue.backend, queue.selection);
         arguments.push(format!("--stage={}", queue.stage));
         arguments.push(format!("--queue={}", queue.claims.display()));
-        self.on_usual_kernel(queue.backend, &arguments, &format!("{number}| "))
+        self.on_usual_kernel(queue.backend, queue.selection, &arguments, &format!("{number}| "))
     }
 
     /// Runs the scenarios that check promises about time, one after the other
@@ -168,7 +196,7 @@ impl Runs {
         let run = |&backend: &Backend| {
             let mut arguments = self.arguments(backend, selection);
             arguments.push(format!("--stage={stage}"));
-            self.on_usual_kernel(backend, &arguments, label)
+            self.on_usual_kernel(backend, selection, &arguments, label)
         };
         let results: Vec<_> = selection.backends.iter().map(run).collect();
         results.into_iter().collect()
@@ -193,26 +221,35 @@ impl Runs {
     }
 
     /// Runs the lab on this machine's kernel or, if that lacks the back end, in User Mode Linux
-    fn on_usual_kernel(&self, backend: Backend, arguments: &[String], label: &str) -> Result<()> {
+    fn on_usual_kernel(
+        &self,
+        backend: Backend,
+        selection: Selection<'_>,
+        arguments: &[String],
+        label: &str,
+    ) -> Result<()> {
         match backend.needs_guest() {
             _ if self.names_for(arguments)?.is_empty() => Ok(()),
-            true => Guest::new(WHOLE_RUN).labeled(label).run(&self.line(arguments)),
+            true => Guest::new(WHOLE_RUN)
+                .with_user_mode(selection.user_mode())
+                .labeled(label)
+                .run(&self.line(arguments)),
             false => run_labeled(Command::new(&self.lab).args(arguments), label),
         }
     }
 
-    fn arguments(&self, backend: Backend, Selection { filters, part, .. }: Selection<'_>) -> Vec<String> {
+    fn arguments(&self, backend: Backend, Selection { filters, scope, .. }: Selection<'_>) -> Vec<String> {
         // Scenarios selected by name also run with a back end that makes no difference to them.
-        let share = match (backend, filters) {
-            (Backend::Openvswitch, []) => "--kernel=openvswitch",
-            (Backend::Bridge, []) => "--kernel=plain",
-            (Backend::Openvswitch, [_, ..]) => "--backend=openvswitch",
-            (Backend::Bridge, [_, ..]) => "--backend=bridge",
+        let share = match (backend, scope) {
+            (Backend::Openvswitch, Some(_)) => "--kernel=openvswitch",
+            (Backend::Bridge, Some(_)) => "--kernel=plain",
+            (Backend::Openvswitch, None) => "--backend=openvswitch",
+            (Backend::Bridge, None) => "--backend=bridge",
         };
         let report = format!("--report={}", self.reports.file().display());
         let mut words = vec!["run".to_owned(), share.to_owned(), report];
         words.extend(filters.iter().map(|filter| format!("--filter={filter}")));
-        words.extend(part.map(|part| format!("--part={part}")));
+        words.extend(scope.map(|scope| format!("--scope={scope}")));
         words
     }
 

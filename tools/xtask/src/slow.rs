@@ -4,22 +4,18 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use clap::ValueEnum as _;
-use parts::Part;
+use parts::{Part, Scope};
 
 use crate::build::Workspace;
-use crate::guest::KernelOf;
+use crate::guest::{KernelOf, UserMode};
 use crate::runs::{Backend, Runs, Selection};
-use crate::stage::Stages;
+use crate::stage::{Stages, warn_beyond};
 use crate::suite::Suite;
-use crate::test::{prepare, scenarios};
-use crate::{addresses, docs, fuzz, installed, lint, package, requirements, unit_tests};
+use crate::test::{named, prepare, scenarios};
+use crate::{addresses, docs, fuzz, installed, lint, mirror, package, requirements, unit_tests};
 
 /// Time that a part may take on two cores of 2 GHz, after the builds that all parts share
 const BUDGET: Duration = Duration::from_secs(40 * 60);
-
-/// Time that all parts may take together
-const TOTAL_BUDGET: Duration = Duration::from_secs(5 * 60 * 60);
 
 /// Histories of each simulation of the address allocation; the 10,000 of `--addresses` would fill the part alone
 const HISTORIES: u32 = 1500;
@@ -53,11 +49,9 @@ const OF_UNSTABLE: [&str; 3] = ["cni-callers", "kernels/newest", "nft-versions/s
 /// Runs these parts in turn, also after one has failed
 pub(crate) fn test(parts: &[Part], backends: &[Backend]) -> Result<()> {
     let mut stages = Stages::default();
-    let begun = Instant::now();
     for &part in parts {
         stages.attempt(&format!("part {part}"), || test_part(part, backends));
     }
-    warn_beyond(TOTAL_BUDGET, begun, "the parts");
     stages.conclude()
 }
 
@@ -68,11 +62,7 @@ pub(crate) fn test_on(release: KernelOf, filters: &[String], backends: &[Backend
         [] => &DATAPATH.map(str::to_owned),
         [_, ..] => filters,
     };
-    let selection = Selection {
-        filters,
-        part: None,
-        backends,
-    };
+    let selection = Selection::named(filters, backends);
     let runs = prepare(&mut stages, selection)?;
     stages.run("requirements", || {
         requirements::provide(&runs.names(selection)?, Suite::Stable)
@@ -82,17 +72,30 @@ pub(crate) fn test_on(release: KernelOf, filters: &[String], backends: &[Backend
     stages.conclude()
 }
 
+/// Runs the main job on the kernels of Ubuntu, and the package on its system; no tier or part uses that archive
+pub(crate) fn test_on_ubuntu() -> Result<()> {
+    // Without a mirror, nothing is built in vain.
+    mirror::ubuntu()?;
+    let backends = Backend::selected(None);
+    let mut stages = Stages::default();
+    for release in [KernelOf::Jammy, KernelOf::Noble] {
+        stages.attempt(release.name(), || {
+            test_on(release, &["kernel-path".to_owned()], backends)
+        });
+    }
+    stages.attempt("the package", || {
+        named(&["=package-on-ubuntu".to_owned()], &[Backend::Bridge], false)
+    });
+    stages.conclude()
+}
+
 fn test_part(part: Part, backends: &[Backend]) -> Result<()> {
     let mut stages = Stages::default();
-    let selection = Selection {
-        filters: &[],
-        part: Some(part),
-        backends,
-    };
+    let selection = Selection::of(Scope::Part(part), backends);
     let runs = prepare(&mut stages, selection)?;
     let names = runs.names(selection)?;
     if !names.is_empty() {
-        stages.run("the guest's kernel", requirements::provide_guest)?;
+        stages.run("the guest's kernel", || UserMode::Own.provide_if_needed())?;
     }
     let begun = Instant::now();
     if part == Part::Unstable {
@@ -117,42 +120,20 @@ fn test_part(part: Part, backends: &[Backend]) -> Result<()> {
     stages.conclude()
 }
 
-/// Only warns, since a busy machine is no fault of the product
-fn warn_beyond(budget: Duration, begun: Instant, subject: &str) {
-    if begun.elapsed() > budget {
-        let minutes = budget.as_secs() / 60;
-        println!("warning: {subject} took more than {minutes} minutes; merge or move some tests");
-    }
-}
-
 /// Runs what a part has beside its scenarios on the usual kernels
 fn further_steps(part: Part, stages: &mut Stages, runs: &Runs, backends: &[Backend]) {
     let mut on_kernel_of = |release: KernelOf, names: &[&str]| {
         let filters = &Vec::from_iter(names.iter().map(ToString::to_string));
         stages.attempt(release.name(), || {
-            runs.on_kernel_of(
-                release,
-                Selection {
-                    filters,
-                    part: None,
-                    backends,
-                },
-            )
+            runs.on_kernel_of(release, Selection::named(filters, backends))
         });
     };
     match part {
         Part::OldestKernel => on_kernel_of(KernelOf::Bullseye, &DATAPATH),
         Part::Unstable => on_kernel_of(KernelOf::Newest, &[&DATAPATH[..], &["big-tcp"]].concat()),
         Part::StockKernels => {
-            for &release in KernelOf::value_variants() {
-                match release {
-                    KernelOf::Bullseye | KernelOf::Newest => {}
-                    KernelOf::Trixie => on_kernel_of(release, &["kernel-path", "bpf-on-virtio"]),
-                    KernelOf::Bookworm | KernelOf::Jammy | KernelOf::Noble => {
-                        on_kernel_of(release, &["kernel-path"])
-                    }
-                }
-            }
+            on_kernel_of(KernelOf::Bookworm, &["kernel-path"]);
+            on_kernel_of(KernelOf::Trixie, &["kernel-path", "bpf-on-virtio"]);
         }
         Part::Simulations => {
             stages.attempt("long simulations", unit_tests::long_simulations);

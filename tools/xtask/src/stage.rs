@@ -1,15 +1,24 @@
 //! Stages with headings, and a summary of their durations.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 
 /// The stages of a task, in the order of execution
 #[derive(Debug, Default)]
 pub(crate) struct Stages {
-    done: Vec<(String, f32)>,
+    done: Vec<Done>,
     /// Errors of the stages that did not end the task
     failures: Vec<String>,
+}
+
+/// A stage that has ended
+#[derive(Debug)]
+struct Done {
+    name: String,
+    seconds: f32,
+    /// Time in which the CPUs of this machine were busy, also with other work
+    cpu_seconds: u64,
 }
 
 impl Stages {
@@ -17,8 +26,13 @@ impl Stages {
     pub(crate) fn run<T>(&mut self, name: &str, act: impl FnOnce() -> Result<T>) -> Result<T> {
         println!("\n=== {name}");
         let begun = Instant::now();
+        let busy_before = busy_seconds();
         let result = act().with_context(|| format!("stage \"{name}\" failed"));
-        self.done.push((name.to_owned(), begun.elapsed().as_secs_f32()));
+        self.done.push(Done {
+            name: name.to_owned(),
+            seconds: begun.elapsed().as_secs_f32(),
+            cpu_seconds: busy_seconds().saturating_sub(busy_before),
+        });
         result
     }
 
@@ -39,19 +53,54 @@ impl Stages {
     /// Prints the duration of each stage
     pub(crate) fn summary(&self) {
         println!("\n=== summary");
-        for (name, seconds) in &self.done {
-            println!("{seconds:>7.1} s  {name}");
+        let total = Done {
+            name: "in all".to_owned(),
+            seconds: self.done.iter().map(|stage| stage.seconds).sum(),
+            cpu_seconds: self.done.iter().map(|stage| stage.cpu_seconds).sum(),
+        };
+        for stage in self.done.iter().chain([&total]) {
+            println!(
+                "{:>7.1} s {:>5} CPU s  {}",
+                stage.seconds, stage.cpu_seconds, stage.name
+            );
         }
-        let total: f32 = self.done.iter().map(|(_name, seconds)| seconds).sum();
-        println!("{total:>7.1} s  in all");
     }
 }
+
+/// Only warns, since a busy machine is no fault of the product
+pub(crate) fn warn_beyond(budget: Duration, begun: Instant, subject: &str) {
+    if begun.elapsed() > budget {
+        let minutes = budget.as_secs() / 60;
+        println!("warning: {subject} took more than {minutes} minutes; merge or move some tests");
+    }
+}
+
+/// Returns the CPU time of the whole machine; that of child processes would miss the daemons of scenarios
+fn busy_seconds() -> u64 {
+    busy_ticks(&std::fs::read_to_string("/proc/stat").unwrap_or_default()) / TICKS_PER_SECOND
+}
+
+/// Adds the columns user, nice, system, irq and softirq in the first line of /proc/stat
+fn busy_ticks(stat: &str) -> u64 {
+    let columns = Vec::from_iter(stat.split_whitespace().take(8));
+    let busy = [1, 2, 3, 6, 7].map(|index| columns.get(index)?.parse::<u64>().ok());
+    busy.into_iter().flatten().sum()
+}
+
+/// Unit of /proc/stat, `USER_HZ`
+const TICKS_PER_SECOND: u64 = 100;
 
 #[cfg(test)]
 mod tests {
     use anyhow::bail;
 
     use super::*;
+
+    #[test]
+    fn idle_and_stolen_time_is_not_busy() {
+        assert_eq!(busy_ticks("cpu  1 2 4 800 1600 8 16 3200 0 0\ncpu0 1 2 4"), 31);
+        assert_eq!(busy_ticks(""), 0);
+    }
 
     #[test]
     fn later_success_does_not_hide_a_failure() {

@@ -4,7 +4,6 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
-use clap::ValueEnum as _;
 
 use crate::build::Workspace;
 use crate::release::Release;
@@ -29,9 +28,9 @@ const PACKAGES: &[&str] = &[
 ];
 
 /// Installs the systems, unless they exist; prints the reason if that is not possible
-pub(crate) fn systems() -> Result<()> {
+pub(crate) fn systems(releases: &[Release]) -> Result<()> {
     let directory = Workspace::find()?.directory(DIRECTORY)?;
-    for release in Release::value_variants() {
+    for release in releases {
         if !directory.join(release.name()).exists() {
             println!("installing {} in {}", release.name(), directory.display());
             let packages = [PACKAGES, release.docker()].concat();

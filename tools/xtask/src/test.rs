@@ -1,86 +1,141 @@
-//! The default run: unit tests, tests of the kernel interfaces, and scenarios with whole hosts.
+//! The two tiers that each change has to pass, and scenarios by their names.
 
 use std::path::Path;
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use parts::Scope;
 
 use crate::build::{self, Workspace};
 use crate::command::{run_labeled, supervised};
-use crate::runs::{Backend, Runs, Selection};
+use crate::guest::UserMode;
+use crate::runs::{Backend, Runs, Selection, has_open_vswitch};
 use crate::setup::{ensure_root_for_hosts, setup};
-use crate::stage::Stages;
+use crate::stage::{Stages, warn_beyond};
 use crate::suite::Suite;
 use crate::{requirements, skips, threads, unit_tests};
 
-/// Runs all tests but the slow ones, or only the scenarios with these names; `lint` adds the quick static checks
-pub(crate) fn test(filters: &[String], backends: &[Backend], lint: bool) -> Result<()> {
-    // Before the build, which replaces this program's file
+/// Time that the quick tests may take on two cores of 2 GHz, after the build
+const BUDGET: Duration = Duration::from_secs(10 * 60);
+
+/// Runs all unit tests and the scenarios of each subject; `lint` adds the quick static checks
+pub(crate) fn quick(backends: &[Backend], lint: bool) -> Result<()> {
     let linter = lint.then(std::env::current_exe).transpose()?;
-    let selection = Selection {
-        filters,
-        part: None,
-        backends,
-    };
+    let selection = Selection::of(Scope::Quick, backends);
     let mut stages = Stages::default();
     let runs = prepare(&mut stages, selection)?;
     let names = runs.names(selection)?;
-    let provide = || requirements::provide(&names, Suite::Stable);
-    if filters.is_empty() {
-        let kernel_tests = unit_tests::kernel_tests()?;
-        stages.attempt("skipped unit tests", || skips::unit_tests(&kernel_tests));
-        // Only the second half waits for the builds that the cache may lack.
-        let half = |number| match number {
-            1 => unit_tests::quick(),
-            _ => {
-                requirements::provide_guest()?;
-                provide()?;
-                unit_tests::with_open_vswitch(&kernel_tests)?;
-                runs.early(selection)
-            }
-        };
-        stages.attempt(
-            "unit tests; beside them the guest, the last release, tests of the datapath, and early scenarios",
-            || threads::run(2, half).into_iter().collect(),
-        );
-    } else {
-        if backends.contains(&Backend::Openvswitch) {
-            stages.run("the guest's kernel", requirements::provide_guest)?;
-        }
-        stages.run("requirements", provide)?;
+    stages.run("requirements", || requirements::provide(&names, Suite::Stable))?;
+    let begun = Instant::now();
+    let minutes = BUDGET.as_secs() / 60;
+    let title = format!(
+        "unit tests and {} scenarios, with a budget of {minutes} minutes",
+        names.len()
+    );
+    // Scenarios mostly wait, and leave the CPUs to the unit tests.
+    stages.attempt(&title, || {
+        threads::both(unit_tests::quick, || {
+            let scenarios = runs.together(selection);
+            kernel_tests(UserMode::Debian).and(scenarios)
+        })
+    });
+    warn_beyond(BUDGET, begun, "the quick tests");
+    if let Some(linter) = linter {
+        stages.attempt("static checks", || lint_when_idle(&linter));
     }
+    stages.attempt("skipped unit tests", || {
+        skips::unit_tests(&unit_tests::kernel_tests()?)
+    });
+    stages.attempt("results", || runs.conclude());
+    let left = runs.names(Selection::of(Scope::Gate, backends))?.len();
+    let verdict = stages.conclude();
+    println!(
+        "\nleft to `cargo xtask gate`: {left} scenarios (with Kubernetes, an upgrade and the life cycle), \
+         the other seeds of the simulations, and the lint"
+    );
+    verdict
+}
+
+/// Runs what each change has to pass beside [`quick`]
+pub(crate) fn gate(backends: &[Backend]) -> Result<()> {
+    let linter = std::env::current_exe()?;
+    let selection = Selection::of(Scope::Gate, backends);
+    let mut stages = Stages::default();
+    let runs = prepare(&mut stages, selection)?;
+    let names = runs.names(selection)?;
+    // Only the second job waits for the builds that the cache may lack.
+    let early = || {
+        UserMode::Own.provide_if_needed()?;
+        requirements::provide(&names, Suite::Stable)?;
+        // With the module, the quick tests have run these on the same kernel.
+        let in_guest = match has_open_vswitch() {
+            true => Ok(()),
+            false => kernel_tests(UserMode::Own),
+        };
+        runs.early(selection).and(in_guest)
+    };
+    stages.attempt(
+        "simulations; beside them the guest, the last release, tests of the datapath, and early scenarios",
+        || threads::both(unit_tests::all_seeds, early),
+    );
+    scenarios(&mut stages, &runs, selection, Some(&linter));
+    stages.attempt("results", || runs.conclude());
+    stages.conclude()
+}
+
+/// Runs the scenarios with these names, with each back end that they can have
+pub(crate) fn named(filters: &[String], backends: &[Backend], lint: bool) -> Result<()> {
+    let linter = lint.then(std::env::current_exe).transpose()?;
+    let selection = Selection::named(filters, backends);
+    let mut stages = Stages::default();
+    let runs = prepare(&mut stages, selection)?;
+    if backends.contains(&Backend::Openvswitch) {
+        stages.run("the guest's kernel", || UserMode::Own.provide_if_needed())?;
+    }
+    stages.run("requirements", || {
+        requirements::provide(&runs.names(selection)?, Suite::Stable)
+    })?;
     scenarios(&mut stages, &runs, selection, linter.as_deref());
     stages.attempt("results", || runs.conclude());
     stages.conclude()
 }
 
-/// Installs packages, and builds the programs; for the default run also the unit tests
+/// Installs packages, and builds the programs; for a whole tier also the unit tests
 pub(crate) fn prepare(stages: &mut Stages, selection: Selection<'_>) -> Result<Runs> {
     ensure_root_for_hosts()?;
-    let is_default = selection.filters.is_empty() && selection.part.is_none();
-    // One waits for the network, the other for the CPUs.
-    let half = |number| match (number, is_default) {
-        (1, true) => setup().and_then(|()| requirements::download_usual()),
-        (1, false) => setup(),
-        (_, true) => build::all(),
-        (_, false) => build::all_programs(),
+    let download = || {
+        setup()?;
+        match selection.scope {
+            Some(Scope::Quick) => requirements::download_for_quick_tests(),
+            Some(Scope::Gate) => requirements::download_for_gate(),
+            Some(Scope::Part(_)) | None => Ok(()),
+        }
     };
-    stages.run("setup and build", || {
-        threads::run(2, half).into_iter().collect::<Result<()>>()
-    })?;
+    let build = match (selection.scope, selection.filters) {
+        (Some(Scope::Quick | Scope::Gate), []) => build::all,
+        (Some(_) | None, _) => build::all_programs,
+    };
+    // One waits for the network, the other for the CPUs.
+    stages.run("setup and build", || threads::both(download, build))?;
     Runs::create(&Workspace::find()?)
 }
 
 /// Runs the scenarios, and the static checks of this program beside them
 pub(crate) fn scenarios(stages: &mut Stages, runs: &Runs, selection: Selection<'_>, linter: Option<&Path>) {
-    let half = |number| match (number, linter) {
-        (1, _) => runs.together(selection),
-        (_, Some(linter)) => lint_when_idle(linter),
-        (_, None) => Ok(()),
-    };
-    stages.attempt("scenarios", || threads::run(2, half).into_iter().collect());
+    stages.attempt("scenarios", || {
+        threads::both(
+            || runs.together(selection),
+            || linter.map_or(Ok(()), lint_when_idle),
+        )
+    });
     stages.attempt("scenarios with a cluster", || runs.clusters(selection));
     stages.attempt("scenarios with promises about time", || runs.alone(selection));
+}
+
+/// Runs the unit tests that need Open vSwitch: on this machine's kernel, or else on this one
+pub(crate) fn kernel_tests(user_mode: UserMode) -> Result<()> {
+    unit_tests::with_open_vswitch(&unit_tests::kernel_tests()?, user_mode)
 }
 
 /// Runs the static checks with the lowest priority, and so in the time in which scenarios wait

@@ -1,6 +1,6 @@
 //! Work on several threads.
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
 use nix::unistd::Pid;
 
@@ -18,6 +18,18 @@ pub(crate) fn run<T: Send>(count: usize, work: impl Fn(usize) -> Result<T> + Syn
         });
         results.collect()
     })
+}
+
+/// Runs two jobs at once; fails with the errors of both
+pub(crate) fn both(
+    first: impl Fn() -> Result<()> + Sync,
+    second: impl Fn() -> Result<()> + Sync,
+) -> Result<()> {
+    let results = run(2, |number| if number == 1 { first() } else { second() });
+    let errors = results.into_iter().filter_map(Result::err);
+    let errors = Vec::from_iter(errors.map(|error| format!("{error:#}")));
+    ensure!(errors.is_empty(), "{}", errors.join("; "));
+    Ok(())
 }
 
 /// Keeps the calling thread and its future children on one CPU, which differs by `number` as far as there are CPUs

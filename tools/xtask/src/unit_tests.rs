@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 
 use crate::build;
 use crate::command::{cargo, is_installed, output, quoted, run, run_labeled};
-use crate::guest::{Guest, WHOLE_RUN};
+use crate::guest::{Guest, UserMode, WHOLE_RUN};
 use crate::runs::has_open_vswitch;
 
 /// Simulations of large networks that take a quarter of a minute or more; they are in the part `simulations`
@@ -66,7 +66,7 @@ pub(crate) fn kernel_tests() -> Result<[(PathBuf, &'static str); 2]> {
 }
 
 /// Runs test programs on a kernel with Open vSwitch
-pub(crate) fn with_open_vswitch(tests: &[(PathBuf, &str)]) -> Result<()> {
+pub(crate) fn with_open_vswitch(tests: &[(PathBuf, &str)], user_mode: UserMode) -> Result<()> {
     let lines = tests.iter().map(|(program, filter)| {
         let program = quoted(&program.to_string_lossy());
         format!("{program} --include-ignored {filter}")
@@ -74,7 +74,10 @@ pub(crate) fn with_open_vswitch(tests: &[(PathBuf, &str)]) -> Result<()> {
     let script = lines.collect::<Vec<_>>().join(" && ");
     match has_open_vswitch() {
         true => run_labeled(Command::new("sh").args(["-c", &script]), "datapath| "),
-        false => Guest::new(WHOLE_RUN).labeled("datapath| ").run(&script),
+        false => Guest::new(WHOLE_RUN)
+            .with_user_mode(user_mode)
+            .labeled("datapath| ")
+            .run(&script),
     }
 }
 
@@ -90,4 +93,10 @@ fn runner() -> Result<Command> {
     }
     tests.args(["--workspace", "--no-fail-fast", "--"]);
     Ok(tests)
+}
+pub(crate) fn all_seeds() -> Result<()> {
+    quick()
+}
+pub(crate) fn run_selected(_a: &[String]) -> Result<()> {
+    quick()
 }

@@ -21,12 +21,16 @@ use crate::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "package",
-    "the package on Debian 12, 13 and Ubuntu: install, Docker, upgrade, reboot, remove, purge",
-    act,
+    "the package on Debian 12 and 13: install, Docker, upgrade, reboot, remove, purge",
+    |lab| act(lab, ["bookworm", "trixie"]),
 );
 
-/// Names of the hosts, and of the releases that they run
-const RELEASES: [&str; 3] = ["bookworm", "trixie", "noble"];
+pub(crate) const ON_UBUNTU: Scenario = Scenario::new(
+    "package-on-ubuntu",
+    "the same on Ubuntu 24.04, beside a host with Debian 12",
+    |lab| act(lab, ["bookworm", "noble"]),
+);
+
 /// Time limit for Docker after a boot
 const BOOT: Duration = Duration::from_secs(60);
 
@@ -55,8 +59,9 @@ fn boot<const N: usize>(lab: &mut Lab, releases: [&str; N]) -> Result<Vec<Comput
     Ok(computers)
 }
 
-fn act(lab: &mut Lab) -> Result<()> {
-    let mut computers = boot(lab, RELEASES)?;
+/// The hosts have the names of the releases that they run
+fn act(lab: &mut Lab, releases: [&str; 2]) -> Result<()> {
+    let mut computers = boot(lab, releases)?;
     let before = computers
         .iter()
         .map(Computer::prepare)

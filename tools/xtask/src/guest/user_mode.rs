@@ -10,9 +10,18 @@ use super::{Files, KERNELS, lab_kernel, registers};
 use crate::apt::{Apt, Archive};
 use crate::build::Workspace;
 use crate::command::run_quietly;
+use crate::runs::has_open_vswitch;
 
 /// Release of Debian's kernel. That of Debian 12 starts programs at half the speed, and later ones have no iptables.
 const SUITE: &str = "trixie";
+
+/// Puts the legacy programs first in the PATH; the default ones need the families of nftables that Debian's build lacks
+const LEGACY_IPTABLES: &str = "mkdir /run/legacy
+for name in iptables iptables-save iptables-restore ip6tables ip6tables-save ip6tables-restore; do
+    ln -s /usr/sbin/xtables-legacy-multi /run/legacy/$name
+done
+PATH=/run/legacy:$PATH
+";
 
 /// A build of User Mode Linux
 #[derive(Debug, Clone, Copy)]
@@ -25,8 +34,13 @@ pub(crate) enum UserMode {
 
 impl UserMode {
     /// Builds or downloads the kernel unless it exists, which parallel guests must not do at once
-    pub(crate) fn provide(self) -> Result<()> {
-        self.modules().map(drop)
+    ///
+    /// A machine with Open vSwitch needs no guest.
+    pub(crate) fn provide_if_needed(self) -> Result<()> {
+        match has_open_vswitch() {
+            true => Ok(()),
+            false => self.modules().map(drop),
+        }
     }
 
     /// Returns the directory with the modules
@@ -35,6 +49,14 @@ impl UserMode {
             Self::Own => lab_kernel::provide()?.join("modules"),
             Self::Debian => fetch()?.join("usr/lib/uml/modules"),
         })
+    }
+
+    /// Returns the commands that give the guest an iptables which works with this kernel
+    pub(super) const fn tools(self) -> &'static str {
+        match self {
+            Self::Own => "",
+            Self::Debian => LEGACY_IPTABLES,
+        }
     }
 
     /// Returns the command that runs the guest, with its console on standard output
