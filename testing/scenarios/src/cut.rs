@@ -14,6 +14,7 @@ use lab::wait::{PATIENCE, promised, scaled};
 use lab::weave::{Launch, VXLAN_PORT};
 use model::PathKind;
 
+use crate::faults::reports::{check_names, well};
 use crate::scenario::{Scenario, Timed};
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
@@ -26,7 +27,7 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
 
 pub(crate) const LARGE_PACKETS: Scenario = Scenario::new(
     "large-packets-cut",
-    "only large VXLAN packets are blocked: a transfer moves to the sleeve, and completes",
+    "only large VXLAN packets are blocked: a transfer moves to the sleeve and completes, and check names the MTU",
     large_packets,
 )
 .timed(Timed::InAll)
@@ -138,6 +139,9 @@ fn large_packets(lab: &mut Lab) -> Result<()> {
     let (connection, moved) = moved;
     let reason = connection.reason.context("no reason for the sleeve in status")?;
     println!("large packets cut: sleeve after {moved:.1?} (\"{reason}\"), 1 MiB arrived within {took:.1?}");
+    witness.follows(&site2.host, PathKind::Sleeve)?;
+    check_names(&site1.host, &[], "path", "MTU")?;
+    well(site1, site2)?;
     witness.follows(&site2.host, PathKind::Sleeve)?;
     // The next measurement of the MTU, and with it the way back, takes a minute.
     cut.heal()

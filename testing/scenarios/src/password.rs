@@ -11,6 +11,8 @@ use lab::wait::{Look, PATIENCE, wait_for};
 use lab::weave::{Launch, describe};
 use model::PathKind;
 
+use crate::faults::reports::{check_clears, check_names, checks, recovers, status_names};
+use crate::faults::steps::step;
 use crate::scenario::Scenario;
 
 pub(crate) const SEALED: Scenario = Scenario::new(
@@ -22,7 +24,7 @@ pub(crate) const SEALED: Scenario = Scenario::new(
 
 pub(crate) const REFUSED: Scenario = Scenario::new(
     "password-refuses",
-    "hosts with a wrong or missing password are refused, and both ends report the reason",
+    "hosts with a wrong or missing password are refused, and both ends report the reason until it is cured",
     refused,
 );
 
@@ -103,30 +105,77 @@ fn the_wire_shows_nothing(lab: &Lab, site1: &Site, site2: &Site) -> Result<()> {
 }
 
 fn refused(lab: &mut Lab) -> Result<()> {
-    let hosts = lab.hosts_on_segment(["right", "wrong", "none"])?;
-    let [right, wrong, none] = &hosts;
-    // All hosts connect to each other, so that both ends see each refusal.
-    for (host, password) in [
-        (right, Some("the right one")),
-        (wrong, Some("a wrong one")),
-        (none, None),
-    ] {
-        let mut launch = Launch::plain();
-        for other in hosts.iter().filter(|other| other.name() != host.name()) {
-            launch = launch.peer(other.address()?);
+    let sites = on_one_network(lab, ["right", "wrong", "none"], ETHERNET)?;
+    let [right, wrong, none] = &sites;
+    let hosts = sites.each_ref().map(|site| &site.host);
+    step("password on one host", || password_on_one_host(right, none))?;
+    step("wrong password", || wrong_password(&right.host, &wrong.host))?;
+    step("each refuses each", || each_refuses_each(hosts))?;
+    // The cure on the other hosts ends the warnings of the first one, without a restart.
+    step("same password", || {
+        for host in [&wrong.host, &none.host] {
+            host.stop()?;
+            host.launch(&Launch::plain().password(PASSWORD).peer(right.host.address()?))?;
         }
-        if let Some(password) = password {
-            launch = launch.password(password);
+        for host in hosts {
+            recovers(host)?;
+            check_clears(host, "handshake")?;
         }
-        host.launch(&launch)?;
+        Ok(())
+    })
+}
+
+/// The host of a running network that gets the password has no targets, so none of its own connections fails
+fn password_on_one_host(first: &Site, second: &Site) -> Result<()> {
+    first.host.launch(&Launch::plain())?;
+    second.host.launch(&Launch::plain().peer(first.host.address()?))?;
+    for site in [first, second] {
+        site.host.attach_any(&site.container, &[])?;
     }
-    for host in &hosts {
-        for other in hosts.iter().filter(|other| other.name() != host.name()) {
+    first.host.stop()?;
+    first.host.launch(&Launch::plain().password(PASSWORD))?;
+    for site in [first, second] {
+        status_names(&site.host, "give all hosts the same password")?;
+    }
+    Ok(())
+}
+
+fn wrong_password(member: &Host, new: &Host) -> Result<()> {
+    let peer = [&*member.address()?.to_string()];
+    let before = checks(new, &peer)?;
+    ensure!(before.iter().all(|check| check.outcome != "failed"), "{before:?}");
+    new.launch(&Launch::plain())?;
+    check_names(new, &peer, "compatibility", "no password specified")?;
+    new.stop()?;
+    new.launch(&Launch::plain().password("another").peer(member.address()?))?;
+    status_names(new, "passwords differ")?;
+    check_names(member, &[], "handshake", "passwords differ")?;
+    // With one list of peers for all hosts, each is also refused by the other.
+    member.ctl(&["connect", &new.address()?.to_string()])?;
+    status_names(member, &format!("0 of 1 peers connected: {}", new.address()?))?;
+    status_names(new, "0 of 1 peers connected")
+}
+
+/// All hosts connect to each other, so that both ends see each refusal
+fn each_refuses_each(hosts: [&Host; 3]) -> Result<()> {
+    let others = |host: &Host| {
+        hosts
+            .into_iter()
+            .filter(|other| other.name() != host.name())
+            .collect::<Vec<_>>()
+    };
+    for host in hosts {
+        for other in others(host) {
+            host.ctl(&["connect", &other.address()?.to_string()])?;
+        }
+    }
+    for host in hosts {
+        for other in others(host) {
             let reason = wait_for_refusal(host, other)?;
             println!("{host} about {other}: {reason}");
         }
     }
-    for host in &hosts {
+    for host in hosts {
         let peers = host.status()?.router.peers;
         ensure!(peers.total == 1, "{host} has {} peers", peers.total);
     }

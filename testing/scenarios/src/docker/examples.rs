@@ -106,7 +106,7 @@ const LEFT_OUT: &[(&str, &str)] = &[
     ),
     (
         "check",
-        "its examples name hosts that do not exist, which fails: see fault-before-joining",
+        "its examples name hosts that do not exist, which fails: see fault-joining",
     ),
     (
         "dashboard",
@@ -117,7 +117,7 @@ const LEFT_OUT: &[(&str, &str)] = &[
     ("perf", "its examples name a host that does not exist: see perf"),
     (
         "ping",
-        "its examples name a host that does not exist: see fault-ports-closed-one-way",
+        "its examples name a host that does not exist: see fault-ports-closed",
     ),
 ];
 

@@ -5,43 +5,75 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use api::TraceCauseKind as Cause;
+use lab::backend;
 use lab::judge::frames::Injector;
 use lab::judge::ping::Ping;
+use lab::site::Site;
 use lab::topology::{Container, Lab};
 use lab::wait::{PATIENCE, wait_until};
 use link::KernelDrops;
 
-use super::reports::{check_names, checks, pair, sh, well, why_names};
+use super::reports::{check_names, checks, eventually, pair, sh, well, why_names};
+use super::steps::Pair;
 use crate::upcalls::strangers;
 use crate::why::why;
 
-pub(super) fn stale_neighbor(lab: &mut Lab) -> Result<()> {
-    let [from, to] = &pair(lab)?;
+pub(super) fn all(lab: &mut Lab) -> Result<()> {
+    let pair = Pair::create(lab)?;
+    pair.survives("stale neighbor", stale_neighbor)?;
+    pair.survives("interface gone", interface_gone)?;
+    pair.survives("filters", filters)?;
+    pair.survives("duplicate address", |sites| duplicate_address(lab, sites))?;
+    pair.survives("duplicate MAC address", |sites| duplicate_mac(lab, sites))?;
+    // A bridge has no upcalls.
+    if backend::is_openvswitch() {
+        pair.survives("upcall flood", upcall_flood)?;
+    }
+    Ok(())
+}
+
+fn stale_neighbor([from, to]: &[Site; 2]) -> Result<()> {
     let entry = format!("{} lladdr 02:00:00:00:00:99 dev ethwe", to.address);
     sh(
         from.container.namespace(),
         &format!("ip neighbor replace {entry}"),
     )?;
     why_names(from, to, Cause::StaleNeighbor, "02:00:00:00:00:99")?;
-    sh(from.container.namespace(), &format!("ip neighbor delete {entry}"))?;
-    well(from, to)
+    sh(from.container.namespace(), &format!("ip neighbor delete {entry}"))
 }
 
-pub(super) fn interface_gone(lab: &mut Lab) -> Result<()> {
-    let [from, to] = &pair(lab)?;
-    for (site, fault, text) in [
-        (from, "ip link set ethwe down", "had its interface down"),
-        (to, "ip link delete ethwe", "had lost its interface"),
+fn interface_gone([from, to]: &[Site; 2]) -> Result<()> {
+    let port_down = "ip link set $(ip -o link | grep -o 'vethwepl[^@]*') down";
+    let (sender, receiver) = (from.container.namespace(), to.container.namespace());
+    for (host, namespace, fault, text) in [
+        (
+            &from.host,
+            sender,
+            "ip link set ethwe down",
+            "had its interface down",
+        ),
+        (
+            &to.host,
+            receiver,
+            "ip link delete ethwe",
+            "had lost its interface",
+        ),
+        (&from.host, from.host.namespace(), port_down, "on the host down"),
     ] {
-        sh(site.container.namespace(), fault)?;
-        check_names(&site.host, &[], "repair", text)?;
+        // Repairs stay in the report for minutes.
+        let before = checks(host, &[])?;
+        ensure!(
+            !before.iter().any(|check| check.message.contains(text)),
+            "before {fault}: {before:?}"
+        );
+        sh(namespace, fault)?;
+        check_names(host, &[], "repair", text)?;
         well(from, to)?;
     }
     Ok(())
 }
 
-pub(super) fn filters(lab: &mut Lab) -> Result<()> {
-    let [from, to] = &pair(lab)?;
+fn filters([from, to]: &[Site; 2]) -> Result<()> {
     let dropped = if KernelDrops::open().is_ok() {
         "NETFILTER_DROP"
     } else {
@@ -83,16 +115,17 @@ pub(super) fn filters(lab: &mut Lab) -> Result<()> {
         sh(site.container.namespace(), remedy)?;
         well(from, to)?;
     }
-    let causes = why(from, from, to, Some("tcp/81"))?.causes;
-    ensure!(
-        causes.iter().map(|cause| cause.kind).eq([Cause::PortClosed]),
-        "{causes:?}"
-    );
-    Ok(())
+    eventually("why names the closed port", || {
+        let causes = why(from, from, to, Some("tcp/81"))?.causes;
+        ensure!(
+            causes.iter().map(|cause| cause.kind).eq([Cause::PortClosed]),
+            "{causes:?}"
+        );
+        Ok(())
+    })
 }
 
-pub(super) fn duplicate_address(lab: &mut Lab) -> Result<()> {
-    let [from, to] = &pair(lab)?;
+fn duplicate_address(lab: &mut Lab, [from, to]: &[Site; 2]) -> Result<()> {
     let third = lab.container("third")?;
     from.host.attach(&third, &["10.7.0.1/24"])?;
     sh(
@@ -103,26 +136,28 @@ pub(super) fn duplicate_address(lab: &mut Lab) -> Result<()> {
     to.host.attach(&to.container, &["10.7.0.1/24"])?;
     check_names(&from.host, &[], "duplicate_address", "10.7.0.1")?;
     from.host.ctl(&["detach", third.namespace().name()])?;
-    sh(from.container.namespace(), "ip neighbor flush all")?;
-    well(from, to)
+    sh(from.container.namespace(), "ip neighbor flush all")
 }
 
-pub(super) fn duplicate_mac(lab: &mut Lab) -> Result<()> {
-    let [from, to] = &pair(lab)?;
-    let third = lab.container("third")?;
-    from.host.attach(&third, &["10.32.0.9/24"])?;
+fn duplicate_mac(lab: &mut Lab, [from, to]: &[Site; 2]) -> Result<()> {
+    let copy = lab.container("copy")?;
+    from.host.attach(&copy, &["10.32.0.9/24"])?;
     let mac = to.host.attachments()?.first().context("no container")?.mac;
     sh(
-        third.namespace(),
+        copy.namespace(),
         &format!(
-            "ip link add twin link ethwe address {mac} up type macvlan; ip address add 10.7.0.1/24 dev twin"
+            "ip link add twin link ethwe address {mac} up type macvlan; ip address add 10.8.0.1/24 dev twin"
         ),
     )?;
-    let _frames = third
+    let frames = copy
         .namespace()
-        .start(&["ping", "-q", "-b", "-i", "0.01", "10.7.0.255"])?;
+        .start(&["ping", "-q", "-b", "-i", "0.01", "10.8.0.255"])?;
     why_names(from, to, Cause::DuplicateMac, &mac.to_string())?;
-    check_names(&to.host, &[], "duplicate_mac", "on host1")
+    check_names(&to.host, &[], "duplicate_mac", "on host1")?;
+    drop(frames);
+    from.host.ctl(&["detach", copy.namespace().name()])?;
+    // The switches learn from its frames where the address is.
+    to.witness(from).map(drop)
 }
 
 /// A cable between two containers that forward frames
@@ -152,8 +187,7 @@ pub(super) fn second_bridge(lab: &mut Lab) -> Result<()> {
     well(from, to)
 }
 
-pub(super) fn upcall_flood(lab: &mut Lab) -> Result<()> {
-    let [from, to] = &pair(lab)?;
+fn upcall_flood([from, _to]: &[Site; 2]) -> Result<()> {
     let injector = Injector::open(from.container.namespace(), Container::INTERFACE)?;
     let is_named = AtomicBool::new(false);
     std::thread::scope(|scope| {
@@ -174,6 +208,5 @@ pub(super) fn upcall_flood(lab: &mut Lab) -> Result<()> {
             .iter()
             .any(|check| check.id == "upcalls" && !check.is_finding()))
     };
-    wait_until("check no longer blames a container", PATIENCE, is_over)?;
-    well(from, to)
+    wait_until("check no longer blames a container", PATIENCE, is_over).map(drop)
 }

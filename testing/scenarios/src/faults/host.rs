@@ -11,17 +11,37 @@ use lab::command::Background;
 use lab::fault::clock::Clock;
 use lab::fault::disk::SmallDisk;
 use lab::requirement::Skip;
+use lab::site::Site;
 use lab::topology::{Host, Lab};
 use lab::wait::wait_until;
 use lab::weave::Launch;
 use model::{Mac, MacBlock};
 use nix::sys::signal::Signal;
 
-use super::reports::{PATIENCE, check_names, checks, pair, recovers, sh, status_names, well, why_names};
+use super::reports::{
+    PATIENCE, check_names, check_passes, checks, eventually, pair, recovers, sh, status_names, well,
+    why_names,
+};
+use super::steps::{Pair, step};
+use super::{symptoms, underlay};
 use crate::disk::full::weigh_down;
 use crate::docker::one_host;
 use crate::scenario::is_guest;
 use crate::why::why;
+
+pub(super) fn filters(lab: &mut Lab) -> Result<()> {
+    let pair = Pair::create(lab)?;
+    pair.survives("reverse path filter", underlay::reverse_path_filter)?;
+    pair.survives("forward chains", forward_drop)
+}
+
+pub(super) fn alone(lab: &mut Lab) -> Result<()> {
+    let host = &lab.host("host1")?;
+    let disk = SmallDisk::mount(host)?;
+    step("DNS port taken", || dns_port_taken(host))?;
+    step("failed start", || symptoms::failed_start(lab, host))?;
+    step("full disk", || full_disk(host, &disk))
+}
 
 pub(super) fn flows_changed(lab: &mut Lab) -> Result<()> {
     /// The stage that finds the destination for frames of this host's containers
@@ -57,18 +77,7 @@ pub(super) fn flows_changed(lab: &mut Lab) -> Result<()> {
     .map(drop)
 }
 
-pub(super) fn device_down(lab: &mut Lab) -> Result<()> {
-    let [from, to] = &pair(lab)?;
-    sh(
-        from.host.namespace(),
-        "ip link set $(ip -o link | grep -o 'vethwepl[^@]*') down",
-    )?;
-    check_names(&from.host, &[], "repair", "on the host down")?;
-    well(from, to)
-}
-
-pub(super) fn forward_drop(lab: &mut Lab) -> Result<()> {
-    let [from, to] = &pair(lab)?;
+fn forward_drop([from, to]: &[Site; 2]) -> Result<()> {
     let host = to.host.namespace();
     for program in ["iptables", "iptables-legacy"] {
         sh(host, &format!("{program} -P FORWARD DROP"))?;
@@ -86,14 +95,16 @@ pub(super) fn forward_drop(lab: &mut Lab) -> Result<()> {
     let remedy = "nft insert rule inet lab forward iifname weave accept";
     check_names(&to.host, &[], "forward", remedy)?;
     sh(host, remedy)?;
-    let after = checks(&to.host, &[])?;
-    ensure!(
-        after
-            .iter()
-            .any(|check| check.id == "forward" && !check.is_finding()),
-        "{after:?}"
-    );
-    well(from, to)
+    eventually("check accepts the remedy", || {
+        let after = checks(&to.host, &[])?;
+        ensure!(
+            after
+                .iter()
+                .any(|check| check.id == "forward" && !check.is_finding()),
+            "{after:?}"
+        );
+        Ok(())
+    })
 }
 
 pub(super) fn conntrack_full(lab: &mut Lab) -> Result<()> {
@@ -114,10 +125,7 @@ pub(super) fn conntrack_full(lab: &mut Lab) -> Result<()> {
     named.and_then(|()| well(from, to))
 }
 
-pub(super) fn full_disk(lab: &mut Lab) -> Result<()> {
-    let host = &lab.host("host1")?;
-    let disk = SmallDisk::mount(host)?;
-    host.launch(&Launch::plain())?;
+fn full_disk(host: &Host, disk: &SmallDisk) -> Result<()> {
     disk.fill()?;
     weigh_down(host, "connect")?;
     check_names(host, &[], "disk", "No space left on device")?;
@@ -127,12 +135,8 @@ pub(super) fn full_disk(lab: &mut Lab) -> Result<()> {
 pub(super) fn docker_stopped(lab: &mut Lab) -> Result<()> {
     let mut docker = one_host(lab)?;
     let host = &docker.host().clone();
-    let all = checks(host, &[])?;
     for id in ["docker", "weave_docker", "docker_driver"] {
-        ensure!(
-            all.iter().any(|check| check.id == id && check.outcome == "ok"),
-            "{id}: {all:?}"
-        );
+        check_passes(host, id)?;
     }
     docker.end_dockerd(Signal::SIGTERM)?;
     status_names(host, "systemctl start docker")?;
@@ -145,8 +149,8 @@ pub(super) fn docker_stopped(lab: &mut Lab) -> Result<()> {
     Ok(())
 }
 
-pub(super) fn dns_port_taken(lab: &mut Lab) -> Result<()> {
-    let host = &lab.host("host1")?;
+/// Launches weaved
+fn dns_port_taken(host: &Host) -> Result<()> {
     let server = name_server(host, 6753)?;
     check_names(host, &[], "dns", "127.0.0.1:6753")?;
     let refused = host.try_launch(&Launch::plain())?.refused()?;
@@ -160,20 +164,19 @@ pub(super) fn dns_port_taken(lab: &mut Lab) -> Result<()> {
     host.ctl(&["expose", "10.32.0.9/24"])?;
     status_names(host, "10.32.0.9:53 is in use")?;
     drop(socket);
-    recovers(host)
+    recovers(host)?;
+    host.ctl(&["hide"]).map(drop)
 }
 
 /// The scenario `clock-jump` sets the kernel's clock, which all hosts share
-pub(super) fn clock_jump(lab: &mut Lab) -> Result<()> {
-    let [from, to] = &pair(lab)?;
+pub(super) fn clock_jump([from, to]: &[Site; 2]) -> Result<()> {
     let clock = Clock::create(&to.host)?;
     let launch = clock.under(&Launch::plain().peer(from.host.address()?));
     to.host.stop()?;
     to.host.launch(&launch)?;
     well(from, to)?;
     clock.set_ahead(Duration::from_secs((30 * 24 + 1) * 3600))?;
-    check_names(&from.host, &[], "clock", "the clock of host2 differs by 30d")?;
-    well(from, to)
+    check_names(&from.host, &[], "clock", "the clock of host2 differs by 30d")
 }
 
 /// Starts dnsmasq on the loopback address

@@ -44,9 +44,14 @@ pub(crate) fn sh(namespace: &Namespace, script: &str) -> Result<()> {
     namespace.output(&["sh", "-e", "-c", script]).map(drop)
 }
 
+/// Repeats assertions until they hold: on a busy machine, a probe may get no reply in time
+pub(crate) fn eventually(what: &str, holds: impl Fn() -> Result<()>) -> Result<()> {
+    wait_for(what, PATIENCE, || holds().map(Look::Done)).map(drop)
+}
+
 /// Waits until a container reaches another one, and neither host reports a failure
 pub(crate) fn well(from: &Site, to: &Site) -> Result<()> {
-    wait_for("no failure is reported", PATIENCE, || {
+    eventually("no failure is reported", || {
         let mut failures = match why(from, from, to, None) {
             Ok(trace) if trace.delivered == Some(true) && trace.causes.is_empty() => Vec::new(),
             other => vec![format!("{other:?}")],
@@ -59,9 +64,8 @@ pub(crate) fn well(from: &Site, to: &Site) -> Result<()> {
             failures.extend(failed.map(|check| check.message));
         }
         ensure!(failures.is_empty(), "{}", failures.join("; "));
-        Ok(Look::Done(()))
+        Ok(())
     })
-    .map(drop)
 }
 
 /// Waits until the first line of `weavectl status` is `ok`
@@ -121,6 +125,18 @@ pub(crate) fn check_names(host: &Host, peers: &[&str], id: &str, text: &str) -> 
         Ok(findings
             .map(|check| format!("{}: {}", check.id, check.message))
             .collect())
+    })
+}
+
+/// Waits until `weavectl check` has passed the check with this id
+pub(super) fn check_passes(host: &Host, id: &str) -> Result<()> {
+    eventually(&format!("check on {host} passes {id}"), || {
+        let all = checks(host, &[])?;
+        ensure!(
+            all.iter().any(|check| check.id == id && check.outcome == "ok"),
+            "{all:?}"
+        );
+        Ok(())
     })
 }
 

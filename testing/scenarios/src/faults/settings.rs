@@ -1,30 +1,40 @@
-//! Wrong settings of containers, of their ports, and of weaved.
+//! Wrong settings of containers, of their ports, and of hosts.
 
 use std::net::{Ipv4Addr, TcpListener};
 
 use anyhow::{Context as _, Result, ensure};
 use api::TraceCauseKind as Cause;
 use lab::backend;
-use lab::site::on_one_network;
-use lab::topology::{ETHERNET, Lab};
-use lab::wait::wait_until;
-use lab::weave::Launch;
+use lab::site::Site;
+use lab::topology::Lab;
 
-use super::reports::{PATIENCE, check_names, pair, recovers, sh, status_names, well, why_names};
+use super::reports::{eventually, sh, status_names, why_names};
+use super::steps::Pair;
+use super::{host, underlay};
 use crate::why::why;
 
-pub(super) fn of_containers(lab: &mut Lab) -> Result<()> {
-    let [from, to] = &pair(lab)?;
+pub(super) fn all(lab: &mut Lab) -> Result<()> {
+    let pair = Pair::create(lab)?;
+    pair.survives("settings of containers", of_containers)?;
+    pair.survives("wrong checksum", underlay::wrong_checksum)?;
+    // Last, since the clock stays wrong
+    pair.survives("clock jump", host::clock_jump)
+}
+
+fn of_containers([from, to]: &[Site; 2]) -> Result<()> {
     let (sender, receiver) = (from.container.namespace(), to.container.namespace());
 
     let _listener = receiver.enter(|| Ok(TcpListener::bind((Ipv4Addr::UNSPECIFIED, 80))?))?;
     sh(receiver, "sysctl -w net.ipv4.icmp_echo_ignore_all=1")?;
-    let trace = why(from, from, to, Some("tcp/80"))?;
-    let is_named = |cause: &api::TraceCause| cause.message.contains("icmp_echo_ignore_all");
-    ensure!(
-        trace.delivered == Some(true) && trace.causes.iter().any(is_named),
-        "{trace:?}"
-    );
+    eventually("why names the ignored echoes", || {
+        let trace = why(from, from, to, Some("tcp/80"))?;
+        let is_named = |cause: &api::TraceCause| cause.message.contains("icmp_echo_ignore_all");
+        ensure!(
+            trace.delivered == Some(true) && trace.causes.iter().any(is_named),
+            "{trace:?}"
+        );
+        Ok(())
+    })?;
     sh(receiver, "sysctl -w net.ipv4.icmp_echo_ignore_all=0")?;
 
     sh(sender, &format!("ip route add {} via 10.32.0.99", to.address))?;
@@ -41,7 +51,7 @@ pub(super) fn of_containers(lab: &mut Lab) -> Result<()> {
 
     if backend::is_openvswitch() {
         println!("a datapath has no ports of a bridge");
-        return well(from, to);
+        return Ok(());
     }
     for (site, fault, remedy) in [(to, "state 0", "state 3"), (from, "isolated on", "isolated off")] {
         let port = site
@@ -56,23 +66,5 @@ pub(super) fn of_containers(lab: &mut Lab) -> Result<()> {
         status_names(&site.host, &remedy)?;
         sh(site.host.namespace(), &remedy)?;
     }
-    well(from, to)
-}
-
-pub(super) fn other_domain(lab: &mut Lab) -> Result<()> {
-    let [member, new] = &on_one_network(lab, ["host1", "host2"], ETHERNET)?;
-    member.host.launch(&Launch::plain())?;
-    member.host.ctl(&["dns-add", "10.0.5.7", "-h", "db"])?;
-    let launch = |domain| Launch::plain().flag(&format!("--dns-domain={domain}"));
-    new.host
-        .launch(&launch("other.local").peer(member.host.address()?))?;
-    status_names(&new.host, "db.weave.local")?;
-    check_names(&new.host, &[], "dns_domain", "same --dns-domain")?;
-    new.host.stop()?;
-    new.host
-        .launch(&launch("weave.local").peer(member.host.address()?))?;
-    wait_until("the name resolves", PATIENCE, || {
-        Ok(new.host.weavectl(&["dns-lookup", "db"])?.status.success())
-    })?;
-    recovers(&new.host)
+    Ok(())
 }

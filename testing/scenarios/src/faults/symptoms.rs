@@ -11,9 +11,7 @@ use super::reports::{PATIENCE, full_status, has_code, pair, recovers, sh, verdic
 use crate::cni::Runtime;
 use crate::cni::netavark::Netavark;
 
-pub(super) fn failed_start(lab: &mut Lab) -> Result<()> {
-    let host = lab.host("host1")?;
-    host.launch(&Launch::plain())?;
+pub(super) fn failed_start(lab: &mut Lab, host: &Host) -> Result<()> {
     let web = lab.container("web")?;
     host.attach(&lab.container("db")?, &["10.32.0.9/12"])?;
     for typo in [
@@ -22,11 +20,11 @@ pub(super) fn failed_start(lab: &mut Lab) -> Result<()> {
     ] {
         host.weavectl(&[&["attach"], &typo[..]].concat())?.refused()?;
     }
-    ensure!(verdict(&host)?.starts_with("ok"), "a typo is a problem");
+    ensure!(verdict(host)?.starts_with("ok"), "a typo is a problem");
 
     // A table with an owner refuses all other programs, so the container cannot get the rules of its network.
     let podman = Netavark {
-        host: &host,
+        host,
         version: Version::This,
     };
     let network = podman.create(&json!({"name": "shop"}))?;
@@ -46,7 +44,7 @@ pub(super) fn failed_start(lab: &mut Lab) -> Result<()> {
         !web.namespace().devices()?.contains("eth0"),
         "it has kept its interface"
     );
-    has_code(&host, catalog::START_FAILED, "web: has not started")?;
+    has_code(host, catalog::START_FAILED, "web: has not started")?;
     ensure!(
         host.ctl(&["report"])?.contains("error start_failed: web"),
         "the report lacks it"
@@ -56,16 +54,16 @@ pub(super) fn failed_start(lab: &mut Lab) -> Result<()> {
         "the log lacks it"
     );
     ensure!(
-        metric(&host, "weave_problems_by_code", &["start_failed"])? == 1,
+        metric(host, "weave_problems_by_code", &["start_failed"])? == 1,
         "the metrics lack it"
     );
 
     let next = lab.container("next")?;
-    Runtime::new(&host)?
+    Runtime::new(host)?
         .ok("STATUS", (&next, "eth0"), &json!({}))
         .context("the problem blocks starts")?;
     podman.run("setup", &next, &network)?;
-    recovers(&host)
+    recovers(host)
 }
 
 pub(super) fn lasting_drops(lab: &mut Lab) -> Result<()> {

@@ -2,19 +2,28 @@
 
 use anyhow::{Result, ensure};
 use lab::fault::{self, Traffic};
-use lab::site::in_a_line;
+use lab::site::{Site, in_a_line};
 use lab::topology::{Host, Lab};
 use lab::wait::wait_until;
 use lab::weave::{Launch, PORT, VXLAN_PORT};
 use model::PathKind;
 
-use super::reports::{PATIENCE, check_names, has_code, pair, recovers, sh, status_names, verdict, well};
+use super::reports::{
+    PATIENCE, check_names, eventually, has_code, recovers, sh, status_names, verdict, well,
+};
+use super::steps::{Pair, step};
 
-pub(super) fn closed_both_ways(lab: &mut Lab) -> Result<()> {
-    let [site1, site2] = &pair(lab)?;
+pub(super) fn closed_ports(lab: &mut Lab) -> Result<()> {
+    let pair = Pair::create(lab)?;
+    pair.survives("UDP closed both ways", closed_both_ways)?;
+    pair.survives("closed one way", closed_one_way)?;
+    step("TCP closed", || closed_for_gossip(&pair.sites))
+}
+
+fn closed_both_ways([site1, site2]: &[Site; 2]) -> Result<()> {
     let witness = site1.witness(site2)?;
     let events = site1.host.weavectl_beside(&["events", "-o", "json"])?;
-    let _vxlan = fault::cut(&site1.host, &site2.host, Traffic::Udp(VXLAN_PORT))?;
+    let vxlan = fault::cut(&site1.host, &site2.host, Traffic::Udp(VXLAN_PORT))?;
     let sleeve = fault::cut(&site1.host, &site2.host, Traffic::Udp(PORT))?;
     for host in [&site1.host, &site2.host] {
         status_names(host, "6783")?;
@@ -25,22 +34,25 @@ pub(super) fn closed_both_ways(lab: &mut Lab) -> Result<()> {
         wait_until(state, PATIENCE, || Ok(events.printed().contains(state)))?;
     }
     well(site1, site2)?;
-    witness.follows(&site2.host, PathKind::Sleeve)
+    witness.follows(&site2.host, PathKind::Sleeve)?;
+    vxlan.heal()
 }
 
-pub(super) fn closed_one_way(lab: &mut Lab) -> Result<()> {
-    let [site1, site2] = &pair(lab)?;
+fn closed_one_way([site1, site2]: &[Site; 2]) -> Result<()> {
     let witness = site1.witness(site2)?;
-    let _vxlan = fault::deafen(&site1.host, &site2.host, Traffic::Udp(VXLAN_PORT), 1000)?;
+    let vxlan = fault::deafen(&site1.host, &site2.host, Traffic::Udp(VXLAN_PORT), 1000)?;
     check_names(&site1.host, &[], "path", "UDP 6784 blocked?")?;
     check_names(&site2.host, &[], "path", "UDP 6784 blocked on the way there?")?;
-    let ping = site2.host.ctl(&["ping", "host1", "-c", "3", "-o", "json"])?;
-    let paths = serde_json::from_str::<api::Ping>(&ping)?.paths;
-    let lost = paths.iter().map(|path| (path.path, path.in_use, path.lost()));
-    ensure!(
-        lost.eq([(PathKind::Fastdp, false, 3), (PathKind::Sleeve, true, 0)]),
-        "{ping}"
-    );
+    eventually("ping loses only the probes of fastdp", || {
+        let ping = site2.host.ctl(&["ping", "host1", "-c", "3", "-o", "json"])?;
+        let paths = serde_json::from_str::<api::Ping>(&ping)?.paths;
+        let lost = paths.iter().map(|path| (path.path, path.in_use, path.lost()));
+        ensure!(
+            lost.eq([(PathKind::Fastdp, false, 3), (PathKind::Sleeve, true, 0)]),
+            "{ping}"
+        );
+        Ok(())
+    })?;
     let all = fault::deafen(&site1.host, &site2.host, Traffic::All, 1000)?;
     status_names(&site2.host, "0 of 1 peers connected")?;
     check_names(&site2.host, &[], "tcp", "6783")?;
@@ -52,11 +64,11 @@ pub(super) fn closed_one_way(lab: &mut Lab) -> Result<()> {
     );
     all.heal()?;
     well(site1, site2)?;
-    witness.follows(&site2.host, PathKind::Sleeve)
+    witness.follows(&site2.host, PathKind::Sleeve)?;
+    vxlan.heal()
 }
 
-pub(super) fn closed_for_gossip(lab: &mut Lab) -> Result<()> {
-    let [site1, site2] = &pair(lab)?;
+fn closed_for_gossip([site1, site2]: &[Site; 2]) -> Result<()> {
     let hosts = [&site1.host, &site2.host];
     let connections = |host: &Host| host.ctl(&["status", "connections"]);
     let is_outbound = connections(&site1.host)?.contains("->");
@@ -82,18 +94,7 @@ pub(super) fn closed_for_gossip(lab: &mut Lab) -> Result<()> {
     recovers(dialing)
 }
 
-pub(super) fn mtu_hole(lab: &mut Lab) -> Result<()> {
-    let [site1, site2] = &pair(lab)?;
-    // Only a path with traffic gets large heartbeats often.
-    let witness = site1.witness(site2)?;
-    let _large = fault::cut(&site1.host, &site2.host, Traffic::LargeUdp(VXLAN_PORT))?;
-    check_names(&site1.host, &[], "path", "MTU")?;
-    well(site1, site2)?;
-    witness.follows(&site2.host, PathKind::Sleeve)
-}
-
-pub(super) fn wrong_checksum(lab: &mut Lab) -> Result<()> {
-    let [site1, site2] = &pair(lab)?;
+pub(super) fn wrong_checksum([site1, site2]: &[Site; 2]) -> Result<()> {
     let witness = site1.witness(site2)?;
     // With offloads, veth devices neither compute nor verify checksums.
     for (host, other) in [(&site1.host, &site2.host), (&site2.host, &site1.host)] {
@@ -108,11 +109,11 @@ pub(super) fn wrong_checksum(lab: &mut Lab) -> Result<()> {
          add rule ip lab in udp dport 6784 @th,48,16 set 1'",
     )?;
     check_names(&site2.host, &[], "outer_checksum", "SNAT")?;
-    witness.follows(&site2.host, PathKind::Sleeve)
+    witness.follows(&site2.host, PathKind::Sleeve)?;
+    sh(site2.host.namespace(), "nft delete table ip lab")
 }
 
-pub(super) fn reverse_path_filter(lab: &mut Lab) -> Result<()> {
-    let [site1, site2] = &pair(lab)?;
+pub(super) fn reverse_path_filter([site1, site2]: &[Site; 2]) -> Result<()> {
     let witness = site1.witness(site2)?;
     let host = site2.host.namespace();
     sh(
@@ -123,18 +124,20 @@ pub(super) fn reverse_path_filter(lab: &mut Lab) -> Result<()> {
     check_names(&site2.host, &[], "rp_filter", "reverse path filters dropped")?;
     sh(host, "ip link delete lab")?;
     // Before `why`, whose probes make the switches learn again
-    witness.follows(&site2.host, PathKind::Fastdp)?;
-    well(site1, site2)
+    witness.follows(&site2.host, PathKind::Fastdp)
 }
 
 pub(super) fn relay_gone(lab: &mut Lab) -> Result<()> {
     let [near, relay, far] = &in_a_line(lab, ["near", "relay", "far"], &Launch::plain(), PathKind::Fastdp)?;
     well(near, far)?;
-    let before = verdict(&near.host)?;
-    ensure!(
-        before.split(';').next() == Some("ok: 2 other hosts: 1 direct, 1 relayed"),
-        "{before}"
-    );
+    eventually("the status counts the relayed host", || {
+        let before = verdict(&near.host)?;
+        ensure!(
+            before.split(';').next() == Some("ok: 2 other hosts: 1 direct, 1 relayed"),
+            "{before}"
+        );
+        Ok(())
+    })?;
     relay.host.kill_weaved()?;
     let _gone = fault::filter(&relay.host, Traffic::All)?;
     status_names(&far.host, &relay.host.address_for(&far.host)?.to_string())?;
