@@ -133,10 +133,6 @@ const TIERS: &[Scenario] = &[
     systemd::SCENARIO,
     systemd::settings::SCENARIO,
     bad_input::SCENARIO,
-    bad_input::addresses::OF_ADDRESSES,
-    bad_input::addresses::TURNED_OFF,
-    bad_input::by_socket::SCENARIO,
-    bad_input::by_tcp::SCENARIO,
 ];
 
 /// Scenarios of the two tiers with the newest Docker

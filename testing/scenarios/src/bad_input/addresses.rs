@@ -8,19 +8,6 @@ use lab::weave::Launch;
 
 use super::answers::{Answers, state_of};
 use crate::addresses::ping;
-use crate::scenario::Scenario;
-
-pub(crate) const OF_ADDRESSES: Scenario = Scenario::new(
-    "bad-input-of-addresses",
-    "malformed addresses, subnets, peers and names: one line each, no changes",
-    act,
-);
-
-pub(crate) const TURNED_OFF: Scenario = Scenario::new(
-    "bad-input-turned-off",
-    "a host with addresses and names disabled reports this, and everything else works",
-    turned_off,
-);
 
 /// A label that is one character too long
 const LONG: &str = "a2345678901234567890123456789012345678901234567890123456789012345";
@@ -144,10 +131,9 @@ const LACKING: &[Failing] = &[
     (&["status", "dns", "--format", "json"], "--no-dns"),
 ];
 
-fn act(lab: &mut Lab) -> Result<()> {
-    let Site { host, container, .. } = Site::create(lab, "host1")?;
-    let other = lab.container("other")?;
-    host.launch(&Launch::plain())?;
+pub(super) fn malformed(lab: &mut Lab, host: &Host, answers: &mut Answers) -> Result<()> {
+    let container = lab.container("allocated")?;
+    let other = lab.container("unattached")?;
     let address = host.attach_any(&container, &[])?;
     let [address] = address.as_slice() else {
         anyhow::bail!("one address was asked for, attach printed {address:?}");
@@ -158,30 +144,28 @@ fn act(lab: &mut Lab) -> Result<()> {
         ("CONTAINER", container.namespace().name()),
         ("OTHER", other.namespace().name()),
     ];
-    let mut answers = Answers::default();
-    let before = state_of(&host)?;
+    let before = state_of(host)?;
     for (code, commands) in [(2, WRONG_USAGE), (4, NOT_FOUND), (1, REFUSED)] {
         for (line, word) in commands {
-            let asked = ask(&host, line, &words)?;
+            let asked = ask(host, line, &words)?;
             answers.judge_code(&asked, code, &fill(word, &words));
         }
     }
-    answers.unchanged("questions in vain", &before, &state_of(&host)?);
+    answers.unchanged("questions in vain", &before, &state_of(host)?);
     ensure!(
         !other.namespace().devices()?.contains("ethwe"),
         "a refused attach left an interface"
     );
-    answers.finish()
+    Ok(())
 }
 
 /// With addresses and names disabled, weaved reports this, and everything else works
-fn turned_off(lab: &mut Lab) -> Result<()> {
-    let Site { host, container, .. } = Site::create(lab, "host1")?;
+pub(super) fn turned_off(lab: &mut Lab, answers: &mut Answers) -> Result<()> {
+    let Site { host, container, .. } = Site::create(lab, "host3")?;
     host.launch(&Launch::plain().flag("--ipalloc-range=").flag("--no-dns"))?;
     host.attach(&container, &["10.40.7.1/24"])?;
     host.ctl(&["expose", "--without-masquerade", "10.40.7.2/24"])?;
     let words = [("CONTAINER", container.namespace().name())];
-    let mut answers = Answers::default();
     let before = state_of(&host)?;
     for (line, word) in LACKING {
         let asked = ask(&host, line, &words)?;
@@ -199,7 +183,7 @@ fn turned_off(lab: &mut Lab) -> Result<()> {
     ping(&container, [10, 40, 7, 2].into())?;
     host.ctl(&["hide"])?;
     host.ctl(&["detach", container.namespace().name()])?;
-    answers.finish()
+    Ok(())
 }
 
 fn ask(host: &Host, line: &[&str], words: &[(&str, &str)]) -> Result<Finished> {

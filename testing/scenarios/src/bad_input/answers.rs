@@ -8,7 +8,7 @@ use lab::wait::{Look, PATIENCE, wait_for};
 /// Exit code for an invalid command line
 const USAGE: i32 = 2;
 
-/// Collected errors of the scenario
+/// Collected errors of a step
 #[derive(Debug, Default)]
 pub(super) struct Answers {
     judged: usize,

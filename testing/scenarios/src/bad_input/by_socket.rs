@@ -7,17 +7,8 @@ use std::os::unix::net::UnixStream;
 use anyhow::{Context as _, Result, ensure};
 use lab::judge::transfer::pattern;
 use lab::site::Site;
-use lab::topology::{ETHERNET, Host, Lab};
+use lab::topology::Host;
 use lab::wait::{Look, PATIENCE, wait_for};
-use lab::weave::Launch;
-
-use crate::scenario::Scenario;
-
-pub(crate) const SCENARIO: Scenario = Scenario::new(
-    "bad-input-by-socket",
-    "noise, floods and idle clients at the control socket are refused, and others are served",
-    act,
-);
 
 const MEBIBYTE: usize = 1 << 20;
 /// Number of connections with an incomplete request
@@ -25,13 +16,8 @@ const SILENT: usize = 200;
 /// Maximum growth of weaved's memory in kB with all of them open
 const GROWTH: u64 = 16 * 1024;
 
-fn act(lab: &mut Lab) -> Result<()> {
-    let site = Site::create(lab, "host1")?;
-    let peer = lab.host("host2")?;
-    lab.link(&site.host, &peer, ETHERNET)?;
+pub(super) fn noise(site: &Site) -> Result<()> {
     let host = &site.host;
-    host.launch(&Launch::plain())?;
-    site.attach()?;
     let before = host.weaved_kilobytes()?;
 
     let mut silent = Vec::new();

@@ -6,17 +6,11 @@ use std::net::{SocketAddr, TcpStream};
 use anyhow::{Context as _, Result, ensure};
 use api::HandshakeFailure;
 use lab::judge::transfer::pattern;
-use lab::topology::{ETHERNET, Host, Lab};
+use lab::topology::Host;
 use lab::wait::PATIENCE;
 use lab::weave::{Launch, MEETING, PORT, usual_path};
 
-use crate::scenario::Scenario;
-
-pub(crate) const SCENARIO: Scenario = Scenario::new(
-    "bad-input-by-tcp",
-    "other protocols and other versions are refused at the control port",
-    act,
-);
+use crate::faults::reports::eventually;
 
 /// First bytes of a connection
 struct Opening {
@@ -26,24 +20,22 @@ struct Opening {
     counter: HandshakeFailure,
 }
 
-fn act(lab: &mut Lab) -> Result<()> {
-    let [host, stranger] = lab.hosts(["host1", "stranger"])?;
-    lab.link(&host, &stranger, ETHERNET)?;
-    host.launch(&Launch::plain())?;
-
+pub(super) fn other_protocols(host: &Host, stranger: &Host) -> Result<()> {
     for Opening { name, bytes, counter } in others() {
         let count = || -> Result<u64> {
             let failures = host.status()?.router.handshake_failures;
             Ok(failures.get(&counter).copied().unwrap_or(0))
         };
         let before = count()?;
-        let answer = say(&stranger, &host, &bytes).with_context(|| name)?;
-        let now = count()?;
-        ensure!(
-            now == before + 1,
-            "{name} is not counted as {counter}: {:?}",
-            host.status()?.router.handshake_failures
-        );
+        let answer = say(stranger, host, &bytes).with_context(|| name)?;
+        eventually(&format!("{name} is counted as {counter}"), || {
+            ensure!(
+                count()? == before + 1,
+                "{:?}",
+                host.status()?.router.handshake_failures
+            );
+            Ok(())
+        })?;
         // weaved's versions, its flags and its network's name, and then the reason for the refusal.
         let why = answer.get(8).and_then(|len| answer.get(9 + usize::from(*len)));
         let is_told = answer.starts_with(b"weave\x05\x09") && why == Some(&2);
@@ -57,7 +49,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     // After all of them, a peer with the same address.
     stranger.launch(&Launch::plain().peer(host.address()?))?;
     let path = usual_path();
-    stranger.wait_path(&host, path, MEETING)?;
+    stranger.wait_path(host, path, MEETING)?;
     Ok(())
 }
 

@@ -11,16 +11,17 @@ use lab::topology::{ETHERNET, Host, Lab};
 use lab::weave::{Launch, PORT, program};
 
 use self::answers::{Answers, state_of};
+use crate::faults::steps::step;
 use crate::scenario::Scenario;
 
-pub(crate) mod addresses;
+mod addresses;
 mod answers;
-pub(crate) mod by_socket;
-pub(crate) mod by_tcp;
+mod by_socket;
+mod by_tcp;
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "bad-input",
-    "each invalid command fails with one line and changes nothing",
+    "each invalid command fails with one line and changes nothing; noise at the socket and the port is refused",
     act,
 );
 
@@ -104,26 +105,46 @@ fn act(lab: &mut Lab) -> Result<()> {
     let other = lab.container("other")?;
     let peer = lab.host("host2")?;
     lab.link(&site.host, &peer, ETHERNET)?;
-    let mut answers = Answers::default();
+    let host = &site.host;
 
-    launches(&site.host, &mut answers)?;
-    without_privileges(&site.host, &mut answers)?;
-    ports_in_use(&site.host, &mut answers)?;
-    site.host.launch(&Launch::plain())?;
+    judged("launches", |answers| {
+        launches(host, answers)?;
+        without_privileges(host, answers)?;
+        ports_in_use(host, answers)
+    })?;
+    host.launch(&Launch::plain())?;
     site.attach()?;
+    // First, since earlier requests would hide a growth of the memory
+    step("noise at the socket", || by_socket::noise(&site))?;
     let words = [
         ("CONTAINER", site.container.namespace().name()),
         ("OTHER", other.namespace().name()),
-        ("HOST", site.host.namespace().name()),
+        ("HOST", host.namespace().name()),
     ];
-    questions(&site.host, &words, &mut answers)?;
-    the_same_again(&site, &mut answers)?;
-    second_daemon(&site.host, &mut answers)?;
-    without_its_socket(&site.host)?;
-    site.host.stop()?;
-    damaged_state(&site.host, &mut answers)?;
+    judged("commands", |answers| {
+        questions(host, &words, answers)?;
+        the_same_again(&site, answers)
+    })?;
+    judged("addresses", |answers| addresses::malformed(lab, host, answers))?;
+    judged("second weaved", |answers| second_daemon(host, answers))?;
+    step("other protocols at the port", || {
+        by_tcp::other_protocols(host, &peer)
+    })?;
+    step("without its socket", || {
+        without_its_socket(host)?;
+        host.stop()
+    })?;
+    judged("damaged state", |answers| damaged_state(host, answers))?;
+    judged("turned off", |answers| addresses::turned_off(lab, answers))
+}
 
-    answers.finish()
+/// Runs a step, which fails with all of its wrong answers
+fn judged(name: &str, act: impl FnOnce(&mut Answers) -> Result<()>) -> Result<()> {
+    step(name, || {
+        let mut answers = Answers::default();
+        act(&mut answers)?;
+        answers.finish()
+    })
 }
 
 fn launches(host: &Host, answers: &mut Answers) -> Result<()> {
