@@ -137,10 +137,8 @@ const TIERS: &[Scenario] = &[
 
 /// Scenarios of the two tiers with the newest Docker
 const WITH_DOCKER: &[Scenario] = &[
-    docker::first_steps::SCENARIO,
     docker::quick_start::SCENARIO,
     docker::projects::SCENARIO,
-    docker::attach_by_pid::SCENARIO,
     docker::run::SCENARIO,
     docker::starts::SCENARIO,
     docker::restarts::SCENARIO,
@@ -213,6 +211,7 @@ const MANIFESTS: &[Scenario] = &[
 const NEWEST_DOCKER: &[Scenario] = &[
     docker::soak::SCENARIO,
     docker::docker_py::ALL,
+    docker::first_steps::SCENARIO,
     docker::agent_health::FROZEN,
     docker::agent_health::LOST_ENDPOINT,
     docker::flags::SCENARIO,

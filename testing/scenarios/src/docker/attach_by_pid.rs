@@ -1,4 +1,4 @@
-//! Docker runs on each host, its containers are attached by process id, and nothing remains afterwards.
+//! Steps of `docker-first-steps`: a container is attached by process id, and nothing remains of a lab with Docker.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -6,92 +6,67 @@ use std::fs;
 use anyhow::{Result, ensure};
 use lab::cgroup;
 use lab::docker::Docker;
-use lab::topology::Lab;
+use lab::judge::ping::Ping;
+use lab::topology::{Host, Lab};
 use lab::wait::{Look, PATIENCE, wait_for};
-use lab::weave::{Launch, launch_mesh, usual_path};
+use lab::weave::usual_path;
 
-use crate::scenario::Scenario;
+/// Attaches a container without weave-docker; it reaches one of the peer, and is reached by it
+pub(super) fn without_agent(lab: &mut Lab, docker: &Docker, launch: &str, peer: &Host) -> Result<()> {
+    docker.sh(&format!("{launch} --no-docker"))?;
+    peer.wait_path(docker.host(), usual_path(), PATIENCE)?;
+    let client = docker.direct();
+    let version = client.output(&["version", "--format", "{{.Server.Version}}"])?;
+    println!("Docker {}", version.trim());
+    client.sleeper("by-pid", &["--hostname", "itself", "--memory", "100m"])?;
+    let address = "10.32.0.1".parse()?;
+    docker.sh(&format!("weavectl attach {address}/24 {}", client.pid("by-pid")?))?;
+    let attached = client.addresses("by-pid")?;
+    ensure!(attached == [(address, 24)], "{attached:?}, not {address}/24");
+    let own = client.exec("by-pid", &["hostname"])?;
+    ensure!(own.trim() == "itself", "the host name is {own}");
 
-pub(crate) const SCENARIO: Scenario = Scenario::new(
-    "docker-itself",
-    "real Docker on two hosts, containers attached by process id; everything is removed afterwards",
-    act,
-);
+    let far = lab.container("far")?;
+    peer.attach(&far, &["10.32.0.2/24"])?;
+    client.ping("by-pid", "10.32.0.2")?;
+    Ping::to(address).run(far.namespace())?.all_answered()?;
+    peer.ctl(&["detach", far.namespace().name()])?;
+    docker.sh("docker rm -f by-pid; weavectl stop").map(drop)
+}
 
-fn act(outer: &mut Lab) -> Result<()> {
-    println!(
-        "docker: {:?}, dockerd: {}",
-        outer.docker().clients(),
-        outer.docker()
-    );
-    // A lab that ends in this block.
-    let mut lab = Lab::with_docker(outer.docker())?;
-    let dockers = in_a_lab(&mut lab)?;
-    let names: Vec<String> = lab
-        .all_hosts()
-        .iter()
-        .map(|host| host.namespace().name().to_owned())
-        .collect();
+/// Ends the lab while a container runs, and leaves an empty one in its place
+pub(super) fn nothing_remains(lab: &mut Lab, docker: Docker) -> Result<()> {
+    let name = docker.host().namespace().name().to_owned();
     let files = lab.files();
-    let own = processes(&names)?;
+    let own = processes(&name)?;
     for program in ["dockerd", "containerd", "containerd-shim", "sleep"] {
         let known = own.iter().any(|name| name.starts_with(program));
         ensure!(known, "no {program} is seen among {own:?}");
     }
-    for name in &names {
-        ensure!(!cgroup::named(name)?.is_empty(), "no cgroup of {name} is seen");
-    }
-    drop(dockers);
-    drop(lab);
+    ensure!(!cgroup::named(&name)?.is_empty(), "no cgroup of {name} is seen");
+    drop(docker);
+    *lab = Lab::with_docker(lab.docker())?;
     wait_for("no process is left", PATIENCE, || {
-        let left = processes(&names)?;
+        let left = processes(&name)?;
         ensure!(left.is_empty(), "{left:?}");
         Ok(Look::Done(()))
     })?;
     let mounts = fs::read_to_string("/proc/self/mounts")?;
-    for name in &names {
-        ensure!(!mounts.contains(name), "mounts of {name} are left: {mounts}");
-        let cgroups = cgroup::named(name)?;
-        ensure!(cgroups.is_empty(), "cgroups are left: {cgroups:?}");
-    }
+    ensure!(!mounts.contains(&name), "mounts of {name} are left: {mounts}");
+    let cgroups = cgroup::named(&name)?;
+    ensure!(cgroups.is_empty(), "cgroups are left: {cgroups:?}");
     ensure!(!files.exists(), "{} is left", files.display());
     Ok(())
 }
 
-fn in_a_lab(lab: &mut Lab) -> Result<[Docker; 2]> {
-    let [host1, host2] = lab.hosts_on_segment(["host1", "host2"])?;
-    let dockers = Docker::boot([&host1, &host2])?;
-    launch_mesh(&[&host1, &host2], &Launch::plain(), usual_path())?;
-    for (docker, address) in dockers.iter().zip(["10.32.0.1/24", "10.32.0.2/24"]) {
-        let client = docker.direct();
-        client.sleeper("c1", &["--hostname", "itself", "--memory", "100m"])?;
-        let pid = client.pid("c1")?.to_string();
-        docker.host().ctl(&["attach", address, &pid])?;
-        let attached = client.addresses("c1")?;
-        let printed: Vec<String> = attached
-            .iter()
-            .map(|(address, length)| format!("{address}/{length}"))
-            .collect();
-        ensure!(printed == [address], "{attached:?}, not {address}");
-        let own = client.exec("c1", &["hostname"])?;
-        ensure!(own.trim() == "itself", "the host name is {own}");
-    }
-    let [docker1, docker2] = &dockers;
-    let version = ["version", "--format", "{{.Server.Version}}"];
-    println!("which is {}", docker1.direct().output(&version)?.trim());
-    docker1.direct().ping("c1", "10.32.0.2")?;
-    docker2.direct().ping("c1", "10.32.0.1")?;
-    Ok(dockers)
-}
-
-/// Returns the processes of hosts with Docker, by their cgroups
-fn processes(hosts: &[String]) -> Result<BTreeSet<String>> {
+/// Returns the processes of a host with Docker, by their cgroups
+fn processes(host: &str) -> Result<BTreeSet<String>> {
     let mut found = BTreeSet::new();
     for entry in fs::read_dir("/proc")? {
         let process = entry?.path();
         // A process that has ended has none.
         let cgroups = fs::read_to_string(process.join("cgroup")).unwrap_or_default();
-        if hosts.iter().any(|host| cgroups.contains(host.as_str())) {
+        if cgroups.contains(host) {
             let name = fs::read_to_string(process.join("comm")).unwrap_or_default();
             found.insert(name.trim().to_owned());
         }

@@ -10,12 +10,13 @@ use lab::topology::Lab;
 use lab::wait::wait_until;
 use lab::weave::{Launch, usual_path};
 
-use super::{AT_ONCE, PATIENCE, wait_name};
+use super::{AT_ONCE, PATIENCE, attach_by_pid, wait_name};
+use crate::faults::steps::step;
 use crate::scenario::{Scenario, Timed};
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "docker-first-steps",
-    "launch, env, docker run, names across hosts, reset: as in the documentation",
+    "launch, env, docker run, names across hosts, reset: as in the documentation; attach by process id",
     act,
 )
 .timed(Timed::InAll)
@@ -51,6 +52,9 @@ fn act(lab: &mut Lab) -> Result<()> {
         host2.address()?
     );
     no_port_of_an_earlier_launch(&docker, &launch)?;
+    step("attach by process id", || {
+        attach_by_pid::without_agent(lab, &docker, &launch, &host2)
+    })?;
     let told = docker.sh(&launch)?;
     ensure!(
         told.contains("weavectl env"),
@@ -120,7 +124,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     let files =
         docker.sh("find /run -xdev -ignore_readdir_race -name '*weave*.sock' -o -path '/run/weave/*'")?;
     ensure!(files.is_empty(), "files after a reset: {files}");
-    Ok(())
+    step("end of the lab", || attach_by_pid::nothing_remains(lab, docker))
 }
 
 /// `status` reports a stopped weave-docker, and the next launch starts it

@@ -4,7 +4,7 @@ pub(crate) mod adopted;
 pub(crate) mod agent_health;
 pub(crate) mod aliases;
 pub(crate) mod as_weave_net;
-pub(crate) mod attach_by_pid;
+mod attach_by_pid;
 pub(crate) mod by_hand;
 pub(crate) mod closed;
 pub(crate) mod combinations;
