@@ -60,7 +60,8 @@ mod tests {
 
     #[test]
     fn hosted_workflow_runs_each_part() {
-        let workflow = include_str!("../../../.github/workflows/ci.yml");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../.github/workflows/ci.yml");
+        let workflow = std::fs::read_to_string(path).unwrap();
         let (_before, matrix) = workflow.split_once(" part:\n").unwrap();
         let listed = matrix.lines().map_while(|line| line.trim().strip_prefix("- "));
         let names = Part::value_variants().iter().map(Part::to_string);

@@ -253,7 +253,9 @@ mod tests {
 
     #[test]
     fn changelog_has_the_same_releases() {
-        let headings = include_str!("../../../CHANGELOG.md").lines();
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../CHANGELOG.md");
+        let changelog = fs::read_to_string(path).unwrap();
+        let headings = changelog.lines();
         let versions = headings.filter_map(|line| line.strip_prefix("## ")?.split_once(" - "));
         let versions: Vec<_> = versions.map(|(version, _date)| version).rev().collect();
         assert_eq!(

@@ -3,7 +3,6 @@
 //! Not a unit test: one that reads the list would compile all scenarios a second time.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 use std::process::Command;
 
 use pages::Execution;
@@ -74,8 +73,7 @@ fn one_part_checks_all_promised_times() {
 fn scenarios_named_by_pages_exist() {
     let list = lab("list");
     let names: Vec<&str> = list.lines().map(scenario_of).collect();
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    for page in pages::read_all(&root).unwrap() {
+    for page in pages::read_all(&pages::workspace()).unwrap() {
         for block in &page.blocks {
             if let Ok(Execution::Scenario(name)) = &block.execution {
                 let place = format!("{}:{}", page.path.display(), block.line);

@@ -66,6 +66,20 @@ impl Page {
     }
 }
 
+/// Returns the directory of the workspace from which this program was built
+pub fn workspace() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+}
+
+/// Reads a page of that [workspace], such as `docs/dns.md`; unlike with `include_str!`, its edits compile nothing
+///
+/// # Errors
+///
+/// If the file cannot be read.
+pub fn read(path: &str) -> Result<Page> {
+    read_in(&workspace(), path.into())
+}
+
 /// Reads all pages of the workspace in this directory, sorted by path
 ///
 /// # Errors
@@ -75,12 +89,13 @@ pub fn read_all(root: &Path) -> Result<Vec<Page>> {
     let mut paths: Vec<PathBuf> = AT_THE_ROOT.iter().map(PathBuf::from).collect();
     list(root, Path::new("docs"), &mut paths)?;
     paths.sort();
-    let read = |path: PathBuf| {
-        let text = fs::read_to_string(root.join(&path));
-        let text = text.with_context(|| format!("cannot read {}", path.display()))?;
-        Ok(Page::parse(path, text))
-    };
-    paths.into_iter().map(read).collect()
+    paths.into_iter().map(|path| read_in(root, path)).collect()
+}
+
+fn read_in(root: &Path, path: PathBuf) -> Result<Page> {
+    let text = fs::read_to_string(root.join(&path));
+    let text = text.with_context(|| format!("cannot read {}", path.display()))?;
+    Ok(Page::parse(path, text))
 }
 
 fn list(root: &Path, directory: &Path, paths: &mut Vec<PathBuf>) -> Result<()> {

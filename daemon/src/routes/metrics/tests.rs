@@ -118,11 +118,13 @@ fn in_dialect(dialect: Dialect) -> String {
 }
 
 /// Returns the rows of a table in the documentation: that of metrics, or that of reasons
-fn documented(metrics: bool) -> Vec<&'static str> {
-    let page = include_str!("../../../../docs/metrics.md");
+fn documented(metrics: bool) -> Vec<String> {
+    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/metrics.md")).unwrap();
     let rows = page.lines().filter(|line| line.starts_with("| `"));
     let is_metric = |row: &&str| row.starts_with("| `process_") || row.starts_with("| `weave_");
-    rows.filter(|row| is_metric(row) == metrics).collect()
+    rows.filter(|row| is_metric(row) == metrics)
+        .map(str::to_owned)
+        .collect()
 }
 
 #[test]

@@ -5,7 +5,6 @@
 //! running network.
 
 use std::fs;
-use std::path::Path;
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -39,7 +38,10 @@ fn act(lab: &mut Lab) -> Result<()> {
     let hosts = lab.hosts_on_segment(["host1", "host2"])?;
     let machines = boot(&hosts)?;
     let mut count = 0;
-    for page in read_pages()?.iter().filter(|page| is_selected(page)) {
+    for page in pages::read_all(&pages::workspace())?
+        .iter()
+        .filter(|page| is_selected(page))
+    {
         count += run_page(&machines, page).with_context(|| page.path.display().to_string())?;
     }
     ensure!(count > 0, "no page has commands");
@@ -50,12 +52,6 @@ fn act(lab: &mut Lab) -> Result<()> {
 fn is_selected(page: &Page) -> bool {
     let names = std::env::var(SELECTED_PAGES).ok();
     names.is_none_or(|names| names.split(',').any(|name| page.path.ends_with(name)))
-}
-
-/// Returns all pages of the documentation
-pub(super) fn read_pages() -> Result<Vec<Page>> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    pages::read_all(&root)
 }
 
 /// Boots the two hosts of the pages, with a running Docker and without a network

@@ -4,7 +4,6 @@ use anyhow::{Context as _, Result, bail, ensure};
 use lab::docker::Release;
 use lab::topology::{Host, Lab};
 use lab::wait::wait_until;
-use pages::Page;
 
 use super::PATIENCE;
 use super::documentation::{boot, boot_host, connected, launch_network, run_step, run_steps};
@@ -17,10 +16,8 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
     act,
 );
 
-const PAGE: &str = include_str!("../../../../docs/docker.md");
-
 fn act(lab: &mut Lab) -> Result<()> {
-    let page = Page::parse("docker.md", PAGE);
+    let page = pages::read("docs/docker.md")?;
     let file = page.blocks.iter().find(|block| block.language == "yaml");
     let file = &file.context("the page has no Compose file")?.text;
     let blocks = Vec::from_iter(

@@ -9,7 +9,6 @@ use lab::requirement::Kernel;
 use lab::topology::{Host, Lab};
 use lab::wait::{Look, wait_for, wait_until};
 use lab::weave::{Launch, MEETING, Version};
-use pages::Page;
 use serde_json::Value;
 
 use super::PATIENCE;
@@ -25,7 +24,7 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
 .on(Kernel::Plain);
 
 const NAME: &str = "upgrade-joint";
-const PAGE: &str = include_str!("../../../../docs/older-releases.md");
+const PAGE: &str = "docs/older-releases.md";
 const PASSWORD: &str = "correct-horse-battery-staple";
 
 /// Options that 0.1.0 stores, the duration without a unit; with the trusted subnets, the hosts can use fastdp
@@ -112,7 +111,7 @@ fn act(lab: &mut Lab) -> Result<()> {
 
 /// Returns the commands of the page before and after the installation
 fn commands() -> Result<(String, String)> {
-    let mut blocks = Page::parse("older-releases.md", PAGE).blocks;
+    let mut blocks = pages::read(PAGE)?.blocks;
     blocks.retain(|block| block.is_run_by(NAME));
     let [before, after] = blocks.as_slice() else {
         bail!(

@@ -25,7 +25,6 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
 )
 .on(Kernel::AnyInAll);
 
-const PAGE: &str = include_str!("../../../../docs/networks.md");
 /// The projects, each with the port of the proxy that leads to it
 const PROJECTS: [(&str, u16); 2] = [("shop", 8080), ("blog", 8081)];
 
@@ -35,10 +34,11 @@ const BEYOND_THE_HOLD: Duration = Duration::from_secs(32);
 fn act(lab: &mut Lab) -> Result<()> {
     let [docker1, mut docker2] = two_hosts(lab, &Launch::plain())?;
     main_job::has_backend_of_run(docker1.host())?;
-    let file = blocks("yaml").next().context("the page has no project")?;
+    let page = pages::read("docs/networks.md")?.text;
+    let file = blocks(&page, "yaml").next().context("the page has no project")?;
     for (docker, commands) in [&docker1, &docker2]
         .into_iter()
-        .zip(blocks("sh scenario=docker-layout"))
+        .zip(blocks(&page, "sh scenario=docker-layout"))
     {
         std::fs::write(docker.host().files().join("compose.yaml"), file)?;
         print!("{}", operate(docker, commands)?.ok()?);
@@ -82,8 +82,8 @@ fn act(lab: &mut Lab) -> Result<()> {
     joins_while_running(&docker1, &docker2)
 }
 
-fn blocks(info: &str) -> impl Iterator<Item = &'static str> {
-    let parts = PAGE.split("```").skip(1).step_by(2);
+fn blocks<'a>(page: &'a str, info: &str) -> impl Iterator<Item = &'a str> {
+    let parts = page.split("```").skip(1).step_by(2);
     parts.filter_map(move |part| part.strip_prefix(info)?.strip_prefix('\n'))
 }
 

@@ -21,13 +21,12 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
 )
 .on(Kernel::AnyInAll);
 
-const PAGE: &str = include_str!("../../../../docs/docker.md");
-
 fn act(lab: &mut Lab) -> Result<()> {
     let program = Release::compose()?;
     let [docker1, docker2] = two_hosts(lab, &Launch::plain())?;
     main_job::has_backend_of_run(docker1.host())?;
-    let mut files = PAGE
+    let page = pages::read("docs/docker.md")?.text;
+    let mut files = page
         .split("```yaml\n")
         .filter_map(|rest| rest.split("```").next());
     let file = files

@@ -5,7 +5,7 @@ use lab::judge::ovs::DATAPATH;
 use lab::requirement::Kernel;
 use lab::topology::{Container, Lab};
 
-use super::documentation::{boot, read_pages, run_steps, steps_of};
+use super::documentation::{boot, run_steps, steps_of};
 use crate::main_job::{self, End};
 use crate::scenario::Scenario;
 
@@ -20,9 +20,7 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
 const JOIN: &str = "weavectl launch host1";
 
 fn act(lab: &mut Lab) -> Result<()> {
-    let pages = read_pages()?;
-    let page = pages.iter().find(|page| page.path.ends_with("quick-start.md"));
-    let steps = steps_of(page.context("there is no quick start")?)?;
+    let steps = steps_of(&pages::read("docs/quick-start.md")?)?;
     let join = steps.iter().position(|step| step.script.contains(JOIN));
     let (until_joined, rest) = steps.split_at(1 + join.context("no host of the page joins another")?);
 

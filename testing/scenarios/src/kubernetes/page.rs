@@ -2,27 +2,23 @@
 
 use anyhow::{Result, bail};
 use lab::cluster::Cluster;
-use pages::Page;
 
 const PAGES: [&str; 6] = [
-    include_str!("../../../../docs/kubernetes.md"),
-    include_str!("../../../../docs/kubernetes-changes.md"),
-    include_str!("../../../../docs/kubernetes-k3s.md"),
-    include_str!("../../../../docs/kubernetes-move.md"),
-    include_str!("../../../../docs/kubernetes-record.md"),
-    include_str!("../../../../docs/kubernetes-troubleshooting.md"),
+    "docs/kubernetes.md",
+    "docs/kubernetes-changes.md",
+    "docs/kubernetes-k3s.md",
+    "docs/kubernetes-move.md",
+    "docs/kubernetes-record.md",
+    "docs/kubernetes-troubleshooting.md",
 ];
 
 /// Returns the commands of the `N` blocks that name a scenario, in the order of the pages
 pub(super) fn blocks<const N: usize>(scenario: &str) -> Result<[String; N]> {
     let mut commands = Vec::new();
-    for block in PAGES
-        .into_iter()
-        .flat_map(|text| Page::parse("kubernetes.md", text).blocks)
-    {
-        if block.is_run_by(scenario) {
-            commands.push(block.text);
-        }
+    for path in PAGES {
+        let mut blocks = pages::read(path)?.blocks;
+        blocks.retain(|block| block.is_run_by(scenario));
+        commands.extend(blocks.into_iter().map(|block| block.text));
     }
     let count = commands.len();
     let Ok(commands) = <[String; N]>::try_from(commands) else {

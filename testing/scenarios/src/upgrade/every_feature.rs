@@ -25,7 +25,7 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
 .on(Kernel::Any)
 .within(LIMIT.saturating_mul(2));
 
-const PAGE: &str = include_str!("../../../../docs/older-releases.md");
+const PAGE: &str = "docs/older-releases.md";
 
 const COMMANDS: [&str; 9] = [
     "status",
@@ -181,7 +181,7 @@ fn back_to_0_2_0(features: &Features) -> Result<()> {
 /// Runs a command of the manual
 fn follow(host: &Host, command: &str) -> Result<()> {
     ensure!(
-        PAGE.contains(&format!("`{command}`")),
+        pages::read(PAGE)?.text.contains(&format!("`{command}`")),
         "older-releases.md lacks {command}"
     );
     let socket = host.socket().display().to_string();
