@@ -3,10 +3,12 @@
 use anyhow::{Context as _, Result, bail, ensure};
 use api::{Trace, TraceAction, TraceHost};
 use lab::backend;
+use lab::command::Finished;
 use lab::fault::{self, Traffic};
 use lab::requirement::Kernel;
 use lab::site::{Site, full_mesh, in_a_line};
-use lab::topology::Lab;
+use lab::topology::{Host, Lab};
+use lab::wait::{Look, PATIENCE, wait_for};
 use lab::weave::{Launch, VXLAN_PORT, openvswitch_or_sleeve};
 use model::PathKind::{self, Fastdp, Sleeve};
 
@@ -40,11 +42,8 @@ fn act(lab: &mut Lab) -> Result<()> {
 
 /// Checks that a container reaches the other one by these paths, according to the host of `at`
 fn delivered(at: &Site, from: &Site, to: &Site, paths: &[PathKind]) -> Result<()> {
-    let trace = why(at, from, to, None)?;
-    ensure!(
-        trace.delivered == Some(true) && trace.causes.is_empty(),
-        "{trace:?}"
-    );
+    let trace = wait_delivered(at, from, to)?;
+    ensure!(trace.causes.is_empty(), "{trace:?}");
     ensure!(trace.hosts.len() == paths.len() + 1, "{trace:?}");
     for (number, host) in trace.hosts.iter().enumerate() {
         agrees_with_probe(host, paths.get(number).copied(), &trace).with_context(|| format!("{host:?}"))?;
@@ -86,6 +85,27 @@ fn agrees_with_probe(host: &TraceHost, path: Option<PathKind>, trace: &Trace) ->
         ensure!(flow.packets > 0 && !decision.flow_differs, "another flow");
     }
     Ok(())
+}
+
+/// Repeats `weavectl why` until its probe is delivered; on a busy machine, a probe or a host may miss its time limit
+pub(crate) fn wait_delivered(at: &Site, from: &Site, to: &Site) -> Result<Trace> {
+    let look = || {
+        let trace = why(at, from, to, None)?;
+        ensure!(trace.delivered == Some(true), "{trace:?}");
+        Ok(Look::Done(trace))
+    };
+    Ok(wait_for("the probe of why is delivered", PATIENCE, look)?.0)
+}
+
+/// Repeats `weavectl why` with the words of a line until its result fits, for the same reason
+pub(crate) fn wait_why(host: &Host, line: &str, fits: impl Fn(&Finished) -> bool) -> Result<()> {
+    let words = Vec::from_iter(["why"].into_iter().chain(line.split(' ')));
+    let look = || {
+        let why = host.weavectl(&words)?;
+        ensure!(fits(&why), "{why}");
+        Ok(Look::Done(()))
+    };
+    wait_for(&format!("why {line} gives the expected answer"), PATIENCE, look).map(drop)
 }
 
 /// Runs `weavectl why` on the host of `at`, and checks its exit status

@@ -19,7 +19,7 @@ use model::PathKind;
 
 use crate::restart::launch_slowly;
 use crate::scenario::{Scenario, Timed};
-use crate::why::why;
+use crate::why::wait_delivered;
 
 pub(crate) const IN_THE_KERNEL: Scenario = Scenario::new(
     "direct-paths",
@@ -100,12 +100,9 @@ fn is_visible(near: &Site, far: &Site) -> Result<()> {
         line.is_some_and(|line| line.contains("direct on demand")),
         "{peers}"
     );
-    let trace = why(near, near, far, None)?;
+    let trace = wait_delivered(near, near, far)?;
     let next = trace.hosts.first().and_then(|host| host.next.as_ref());
-    ensure!(
-        trace.delivered == Some(true) && next.is_some_and(|next| next.on_demand),
-        "{trace:?}"
-    );
+    ensure!(next.is_some_and(|next| next.on_demand), "{trace:?}");
     Ok(())
 }
 

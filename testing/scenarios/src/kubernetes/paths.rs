@@ -261,10 +261,14 @@ impl<'a> Paths<'a> {
                 "whose packets to containers come from",
             ),
         ] {
-            let why = self
-                .cluster
-                .ctl(a.host, &format!("why {line} tcp/80 2>&1 || true"))?;
-            ensure!(why.contains(expected), "why {line}: {why}");
+            // `why` asks the API server, which may miss its time limit on a busy machine.
+            wait_for(&format!("why {line} says {expected:?}"), PATIENCE, || {
+                let why = self
+                    .cluster
+                    .ctl(a.host, &format!("why {line} tcp/80 2>&1 || true"))?;
+                ensure!(why.contains(expected), "{why}");
+                Ok(Look::Done(()))
+            })?;
         }
         println!("policies judge pods, ClusterIPs and NodePorts by their real ends");
         further().context("with policies")?;

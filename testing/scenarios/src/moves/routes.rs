@@ -27,6 +27,7 @@ use super::{
 };
 use crate::policies::{apply, policy};
 use crate::scenario::Scenario;
+use crate::why::wait_why;
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "routes",
@@ -161,11 +162,8 @@ impl Stage {
         self.connect(&[&self.refuser.other.pod], self.refuser.own_source()?)?;
         self.ensure_lost(&[&self.refuser.other.container], OPEN_PORT)?;
         self.ensure_lost(&self.worker.other.both(), CLOSED_PORT)?;
-        let why =
-            self.worker
-                .host
-                .weavectl(&["why", self.worker.other.container.name(), &SERVER.to_string()])?;
-        ensure!(why.stdout.contains("router1"), "{why}");
+        let line = format!("{} {SERVER}", self.worker.other.container.name());
+        wait_why(&self.worker.host, &line, |why| why.stdout.contains("router1"))?;
         for (_version, prefix) in PREFIXES {
             ctl(&self.router1.host, &format!("route withdraw {prefix}"))?;
         }

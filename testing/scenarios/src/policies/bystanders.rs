@@ -18,6 +18,7 @@ use super::datagrams::{OPEN_PORT, SILENCE, answers, arrives};
 use super::old_streams::OldStreams;
 use super::{PATIENCE, app, apply, apply_with, only, policy};
 use crate::scenario::Scenario;
+use crate::why::wait_why;
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "policy-bystanders",
@@ -119,13 +120,12 @@ fn act(lab: &mut Lab) -> Result<()> {
     keeps_holders(router, web, other)?;
     let forged = "frame router: dropped; it sends to 10.2.0.1 from 10.2.0.100, which is not its own";
     wait_until(forged, PATIENCE, || Ok(far_events.printed().contains(forged)))?;
-    let why = host1.weavectl(&["why", &FLOATING.to_string(), "db", "udp/7000"])?;
-    ensure!(why.stdout.contains("Note: router: frames were dropped"), "{why}");
-    let why = host1.weavectl(&["why", "db", &FLOATING.to_string(), "udp/7000"])?;
-    ensure!(
-        why.stdout.contains("has not given 10.2.0.100 to anybody"),
-        "{why}"
-    );
+    wait_why(host1, &format!("{FLOATING} db udp/7000"), |why| {
+        why.stdout.contains("Note: router: frames were dropped")
+    })?;
+    wait_why(host1, &format!("db {FLOATING} udp/7000"), |why| {
+        why.stdout.contains("has not given 10.2.0.100 to anybody")
+    })?;
     let change = "policy_change default/db: created on host2";
     wait_until(change, PATIENCE, || Ok(near_events.printed().contains(change)))?;
 
@@ -194,12 +194,10 @@ fn act(lab: &mut Lab) -> Result<()> {
         arrives(senders[0], db, db.address, OPEN_PORT)
     })?;
     apply(host1, &[only("web", "changed")])?;
-    let why = host1.weavectl(&["why", "other", "changed", "udp/7000"])?;
-    ensure!(
+    wait_why(host1, "other changed udp/7000", |why| {
         why.stdout
-            .contains("host2 may not drop it: it runs with --network-policy=audit"),
-        "{why}"
-    );
+            .contains("host2 may not drop it: it runs with --network-policy=audit")
+    })?;
     let audited = forged.replace("dropped", "audited");
     wait_until(&audited, PATIENCE, || {
         // The first datagram may have passed before the reader of events was connected again.

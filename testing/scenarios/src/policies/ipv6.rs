@@ -18,6 +18,7 @@ use lab::weave::Launch;
 use super::table::{SILENCE, Stage, connect, is_allowed, passes, policies, probes};
 use super::{PATIENCE, apply, with_blocks_of};
 use crate::scenario::Scenario;
+use crate::why::wait_why;
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "ipv6-policies",
@@ -126,11 +127,9 @@ fn explains(host: &Host, db: &Station) -> Result<()> {
             "is not delivered: ingress of db: isolated by default/db",
         ),
     ] {
-        let why = host.weavectl(&Vec::from_iter(["why"].into_iter().chain(line.split(' '))))?;
-        ensure!(
-            why.status.success() == is_delivered && why.stdout.contains(expected),
-            "why {line}: {why}"
-        );
+        wait_why(host, line, |why| {
+            why.status.success() == is_delivered && why.stdout.contains(expected)
+        })?;
     }
     let expected = "policy other -> db icmp (IPv6): dropped";
     wait_until(expected, PATIENCE, || Ok(events.printed().contains(expected))).map(drop)

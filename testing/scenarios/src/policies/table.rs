@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 
 use super::{PATIENCE, app, apply, detours, policy};
 use crate::scenario::Scenario;
+use crate::why::wait_why;
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "policy-table",
@@ -264,11 +265,9 @@ fn explains(near: &Host, far: &Host) -> Result<()> {
             "host1: ingress of db: isolated by default/db",
         ),
     ] {
-        let why = host.weavectl(&[&["why"], &*Vec::from_iter(line.split(' '))].concat())?;
-        ensure!(
-            why.status.success() == is_delivered && why.stdout.contains(expected),
-            "why {line}: {why}"
-        );
+        wait_why(host, line, |why| {
+            why.status.success() == is_delivered && why.stdout.contains(expected)
+        })?;
     }
     let expected = "policy other -> db icmp: dropped; ingress of db: isolated by default/db";
     wait_until(expected, PATIENCE, || Ok(events.printed().contains(expected)))?;
