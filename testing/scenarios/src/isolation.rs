@@ -49,6 +49,7 @@ fn act(lab: &mut Lab) -> Result<()> {
         .map(|(container, address)| Party::of(container, address));
     let mut others = parties.collect::<Result<Vec<_>>>()?;
     let intruder = others.remove(0);
+    others[0].reaches(&others[1]).context("within one subnet")?;
     for other in &others {
         ensure!(
             intruder.asks(other)?.is_not_answered(),
@@ -70,11 +71,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     near.ctl(&["detach", "10.2.1.1/24", name])?;
     near.ctl(&["attach", "10.2.2.3/24", name])?;
     for other in &others {
-        ensure!(
-            intruder.asks(other)?.is_answered(),
-            "moved to the subnet of {}",
-            other.container
-        );
+        intruder.reaches(other).context("moved to its subnet")?;
     }
     near.ctl(&["attach", "10.2.1.1/24", name])?;
     ensure!(
@@ -88,11 +85,7 @@ fn act(lab: &mut Lab) -> Result<()> {
         "in both subnets, but not with two addresses"
     );
     for other in &others {
-        ensure!(
-            intruder.asks(other)?.is_answered(),
-            "in the subnet of {}, too",
-            other.container
-        );
+        intruder.reaches(other).context("in both subnets")?;
     }
     near.ctl(&["detach", "10.2.2.3/24", name])?;
     for other in &others {
@@ -116,10 +109,6 @@ struct Party {
 struct Asked(Finished);
 
 impl Asked {
-    fn is_answered(&self) -> bool {
-        self.0.status.success()
-    }
-
     /// No reply, or no way to send a request
     fn is_not_answered(&self) -> bool {
         !self.0.status.success()
@@ -159,6 +148,16 @@ impl Party {
         self.container.namespace().run(&[&drop, line].concat())
     }
 
+    /// Fails unless the first request is answered
+    fn reaches(&self, other: &Self) -> Result<()> {
+        let line = ["ping", "-n", "-c1", "-W30", &other.address.to_string()];
+        let answered = self.unprivileged(&line)?.ok();
+        answered
+            .with_context(|| format!("{} pings {}", self.container, other.container))
+            .map(drop)
+    }
+
+    /// Sends a request that is expected to have no reply
     fn asks(&self, other: &Self) -> Result<Asked> {
         let line = ["ping", "-n", "-c1", "-W0.5", &other.address.to_string()];
         self.unprivileged(&line).map(Asked)
@@ -176,6 +175,11 @@ fn by_the_interface(lab: &Lab, from: &Party, to: &Party) -> Result<()> {
         let filter = "icmp[icmptype] == icmp-echo";
         let capturing = capture::start_incoming(namespace, INTERFACE, filter, &lab.files())?;
         let asked = from.unprivileged(&line)?;
+        if wanted {
+            wait_until("the request arrives", PATIENCE, || {
+                Ok(!capturing.frames_so_far()?.is_empty())
+            })?;
+        }
         let arrived = capturing.stop()?.frames()?.len();
         let who = &to.container;
         ensure!(!asked.status.success(), "{who} answers: {asked}");
@@ -226,16 +230,14 @@ fn by_a_forged_source(lab: &Lab, from: &Party, to: &Party) -> Result<()> {
     let capturing = capture::start_incoming(namespace, INTERFACE, "arp", &lab.files())?;
     let injector = Injector::open(namespace, INTERFACE)?;
     injector.send(&arp_request(mac(&from.container)?, STOLEN, to.address))?;
-    let frames = capturing.stop()?.frames()?;
     let answer = |frame: &Vec<u8>| {
         frame.get(20..22) == Some(&[0, 2]) && frame.get(28..32) == Some(&to.address.octets())
     };
-    ensure!(
-        frames.iter().any(answer),
-        "{} did not answer a forged ARP request",
-        to.container
-    );
-    Ok(())
+    let what = format!("{} answers the ARP request of another address", to.container);
+    wait_until(&what, PATIENCE, || {
+        Ok(capturing.frames_so_far()?.iter().any(answer))
+    })
+    .map(drop)
 }
 
 /// A route and a neighbor entry work in one direction: the other container has no route back
@@ -262,10 +264,10 @@ fn by_a_route(from: &Party, to: &Party) -> Result<()> {
 fn by_an_address(from: &Party, to: &Party) -> Result<()> {
     let (namespace, cidr) = (from.container.namespace(), format!("{STOLEN}/24"));
     namespace.ip(&["address", "add", &cidr, "dev", INTERFACE])?;
-    let asked = from.asks(to)?;
-    namespace.ip(&["address", "del", &cidr, "dev", INTERFACE])?;
-    ensure!(asked.is_answered(), "{} with {cidr}: {}", from.container, asked.0);
-    Ok(())
+    from.reaches(to).with_context(|| format!("with {cidr}"))?;
+    namespace
+        .ip(&["address", "del", &cidr, "dev", INTERFACE])
+        .map(drop)
 }
 
 fn mac(container: &Container) -> Result<[u8; 6]> {

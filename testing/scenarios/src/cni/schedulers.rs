@@ -45,9 +45,12 @@ fn nomad(lab: &mut Lab) -> Result<()> {
     let arguments = "NOMAD_NAMESPACE=default;NOMAD_JOB_ID=shop;NOMAD_GROUP_NAME";
     let other = Started::new(lab, &host, arguments, "other")?;
     let cart = Started::new(lab, &host, arguments, "cart")?;
+    other.wait_reach(&cart)?;
     let db = Started::new(lab, &host, arguments, "db")?;
-    ensure!(!other.reaches(&db)?, "the policy misses the group");
+    // Only this attempt is early enough to find a late policy, and only the next one is known to have a working path.
+    ensure!(!other.reaches(&db)?, "the policy misses the start of the group");
     cart.wait_reach(&db)?;
+    ensure!(!other.reaches(&db)?, "the policy misses the group");
 
     host.restart_with(&[])?;
     wait_name(&host, "db.shop", &[db.address], PATIENCE)?;
@@ -70,16 +73,17 @@ fn pods(lab: &mut Lab) -> Result<()> {
     let arguments = "K8S_POD_NAMESPACE=shop;K8S_POD_NAME";
     let web = Started::new(lab, &host, arguments, "web")?;
     let db = Started::new(lab, &host, arguments, "db")?;
+    web.wait_reach(&db)?;
     // This gives the record that release 0.4.0 has made of a pod without a uid.
     let old = Started::new(lab, &host, "K8S_POD_NAME", "old")?;
-    ensure!(!old.reaches(&db)?, "the policy misses the pod");
-
+    ensure!(!old.reaches(&db)?, "the policy misses the start of the pod");
     db.wait_reach(&old)?;
+    ensure!(!old.reaches(&db)?, "the policy misses the pod");
     let listed =
         json!({"agent": api::Agent::WeaveKube, "containers": [{"name": "shop/old", "address": old.address}]});
     send(&host, &routes::COMPARE_CONTAINERS, &listed)?;
     wait_until("the policy covers the old pod", PATIENCE, || {
-        Ok(!db.reaches(&old)?)
+        Ok(web.reaches(&old)? && !db.reaches(&old)?)
     })?;
 
     send(

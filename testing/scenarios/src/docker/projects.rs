@@ -91,6 +91,7 @@ fn act(lab: &mut Lab) -> Result<()> {
         )
     };
     fetch("prod-web-1", prod[0], "60")?;
+    fetch("stage-web-1", stage[0], "60")?;
     ensure!(
         fetch("prod-web-1", stage[0], "3").is_err(),
         "production reaches the database of staging"
