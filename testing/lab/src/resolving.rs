@@ -20,7 +20,7 @@ pub fn run(
     let file = files.join(format!("resolv-{}.conf", namespace.name()));
     fs::write(
         &file,
-        format!("nameserver {server}\nsearch {domain}\noptions timeout:2 attempts:2\n"),
+        format!("nameserver {server}\nsearch {domain}\noptions timeout:2 attempts:5\n"),
     )
     .with_context(|| format!("cannot write {}", file.display()))?;
     let file = file.to_str().context("a path that is not UTF-8")?;

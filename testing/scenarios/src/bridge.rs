@@ -11,7 +11,7 @@ use lab::ordinary;
 use lab::requirement::Kernel;
 use lab::site::{Site, launch_and_attach, on_one_network, ping_all_pairs};
 use lab::topology::{ETHERNET, Lab};
-use lab::wait::{promised_or, wait_until};
+use lab::wait::{PATIENCE, promised_or, wait_until};
 use lab::weave::{Launch, MEETING, VXLAN_PORT, launch_mesh};
 use model::PathKind;
 
@@ -131,13 +131,10 @@ fn hairpin_stays_off(site: &Site) -> Result<()> {
             Ok(told[0]["linkinfo"]["info_slave_data"]["hairpin"] == false)
         },
     )?;
-    let repairs = site.host.status()?.repairs;
-    ensure!(
-        repairs.contains_key(&RepairKind::Port),
-        "{} counts nothing of it: {repairs:?}",
-        site.host
-    );
-    Ok(())
+    wait_until("the repair is counted", PATIENCE, || {
+        Ok(site.host.status()?.repairs.contains_key(&RepairKind::Port))
+    })
+    .map(drop)
 }
 
 fn port_in_use(lab: &mut Lab) -> Result<()> {

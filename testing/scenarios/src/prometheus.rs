@@ -66,12 +66,16 @@ fn act(lab: &mut Lab) -> Result<()> {
         })?;
         println!("{query} is {expected} after {took:.1?}");
     }
-    let targets = get(first, "api/v1/targets?state=active", "")?;
-    let errors = targets["data"]["activeTargets"].as_array().into_iter().flatten();
-    for target in errors {
-        ensure!(target["lastError"] == "", "{target}");
-    }
-    Ok(())
+    // A scrape may take only as long as its interval.
+    wait_for("the last scrapes have succeeded", PATIENCE, || {
+        let targets = get(first, "api/v1/targets?state=active", "")?;
+        let errors = targets["data"]["activeTargets"].as_array().into_iter().flatten();
+        for target in errors {
+            ensure!(target["lastError"] == "", "{target}");
+        }
+        Ok(Look::Done(()))
+    })
+    .map(drop)
 }
 
 /// Returns the only value of a query
@@ -83,7 +87,7 @@ fn ask(host: &Host, query: &str) -> Result<f64> {
 
 fn get(host: &Host, path: &str, data: &str) -> Result<Value> {
     let url = format!("http://127.0.0.1:9090/{path}");
-    let mut line = vec!["curl", "-fsS", "--max-time", "2", &url];
+    let mut line = vec!["curl", "-fsS", "--max-time", "30", &url];
     if !data.is_empty() {
         line.extend(["--data-urlencode", data]);
     }

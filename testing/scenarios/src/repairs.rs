@@ -8,7 +8,7 @@ use lab::backend;
 use lab::requirement::Kernel;
 use lab::site::{Site, launch_and_attach, on_one_network, ping_all_pairs};
 use lab::topology::{Container, ETHERNET, Lab};
-use lab::wait::{PATIENCE, promised_or, scaled, wait_until};
+use lab::wait::{Look, PATIENCE, promised_or, scaled, wait_for, wait_until};
 use lab::weave::{Launch, usual_path};
 
 use crate::scenario::{Scenario, Timed};
@@ -64,22 +64,25 @@ fn act(lab: &mut Lab) -> Result<()> {
         "a deleted route is back"
     );
     ensure!(host.mac("weave")? == mac, "the host has another MAC address");
-    let status = site1.host.status()?;
-    ensure!(status.problems.is_empty(), "{:?}", status.problems);
-    for kind in [
-        RepairKind::Switch,
-        RepairKind::Tap,
-        RepairKind::Port,
-        RepairKind::ContainerInterface,
-        RepairKind::ContainerAddress,
-        RepairKind::HostAddress,
-    ] {
-        ensure!(
-            status.repairs.contains_key(&kind),
-            "no {kind} among {:?}",
-            status.repairs
-        );
-    }
+    wait_for("the status has each repair, and no problem", PATIENCE, || {
+        let status = site1.host.status()?;
+        ensure!(status.problems.is_empty(), "{:?}", status.problems);
+        for kind in [
+            RepairKind::Switch,
+            RepairKind::Tap,
+            RepairKind::Port,
+            RepairKind::ContainerInterface,
+            RepairKind::ContainerAddress,
+            RepairKind::HostAddress,
+        ] {
+            ensure!(
+                status.repairs.contains_key(&kind),
+                "no {kind} among {:?}",
+                status.repairs
+            );
+        }
+        Ok(Look::Done(()))
+    })?;
     ping_all_pairs(&sites)?;
 
     site1.host.ctl(&["reset"])?;

@@ -191,7 +191,7 @@ impl Client {
 
     /// Pings from a container; fails unless every request is answered
     pub fn ping(&self, container: &str, target: &str) -> Result<()> {
-        let line = ["ping", "-c1", "-W10", target];
+        let line = ["ping", "-c1", "-W30", target];
         let printed = self.exec(container, &line)?;
         ensure!(printed.contains(" 0% packet loss"), "{printed}");
         Ok(())

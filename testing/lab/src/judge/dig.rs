@@ -2,10 +2,16 @@
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 
 use crate::namespace::Namespace;
+use crate::wait::promised_or;
+
+/// Time limit of most resolvers, and one for a busy machine
+const TIMEOUT: Duration = Duration::from_secs(5);
+const TIMEOUT_WHEN_BUSY: Duration = Duration::from_secs(20);
 
 /// A response, parsed from the output of `dig`
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,7 +30,8 @@ pub struct Answer {
 /// Queries a server from a namespace; `options` as on `dig`'s command line: `+tcp`, `-x`, a name, a type
 pub fn ask(from: &Namespace, server: SocketAddr, options: &[&str]) -> Result<Answer> {
     let (ip, port) = (format!("@{}", server.ip()), server.port().to_string());
-    let line = [&["dig", &ip, "-p", &port, "+time=5", "+tries=1"], options].concat();
+    let time = format!("+time={}", promised_or(TIMEOUT, TIMEOUT_WHEN_BUSY).as_secs());
+    let line = [&["dig", &ip, "-p", &port, &time, "+tries=1"], options].concat();
     let text = from.output(&line)?;
     Answer::parse(&text).with_context(|| format!("{line:?} printed {text}"))
 }

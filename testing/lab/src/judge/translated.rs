@@ -8,19 +8,18 @@ use anyhow::{Context as _, Result, ensure};
 
 use super::transfer::{accept, pattern};
 use crate::namespace::Namespace;
-use crate::wait::{Look, scaled, wait_for};
+use crate::wait::{Look, PATIENCE, scaled, wait_for};
 
 /// Port of the server, to which the addresses lead
 pub const PORT: u16 = 80;
 
-/// Time limit for an attempt, and for rules that other programs write
+/// Time limit for an attempt that is repeated, or expected to fail
 const ATTEMPT: Duration = Duration::from_secs(2);
-const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Waits until a connection to this address works, and arrives at the server with the expected source
 pub fn sees(client: &Namespace, address: &str, server: &Namespace, expected: &str) -> Result<()> {
     let look = || {
-        let source = source(client, address, server)?;
+        let source = try_source(client, address, server)?;
         ensure!(source == expected, "the server sees {source}, not {expected}");
         Ok(Look::Done(()))
     };
@@ -29,7 +28,15 @@ pub fn sees(client: &Namespace, address: &str, server: &Namespace, expected: &st
 
 /// Connects, and has the server send 1 MiB; returns the source that the server sees
 pub fn source(client: &Namespace, address: &str, server: &Namespace) -> Result<String> {
-    let (mut near, mut far) = connect(client, address, server)?;
+    download(connect(client, address, server)?)
+}
+
+/// [`source`] with little time to connect, for an attempt that is repeated or expected to fail
+pub fn try_source(client: &Namespace, address: &str, server: &Namespace) -> Result<String> {
+    download(connect_within(ATTEMPT, client, address, server)?)
+}
+
+fn download((mut near, mut far): (TcpStream, TcpStream)) -> Result<String> {
     let (sent, mut received) = (pattern(1 << 20), Vec::new());
     let source = far.peer_addr()?.ip().to_string();
     std::thread::scope(|scope| {
@@ -48,9 +55,18 @@ pub fn source(client: &Namespace, address: &str, server: &Namespace) -> Result<S
 
 /// Returns the ends of a new connection at the client and at the server
 pub fn connect(client: &Namespace, address: &str, server: &Namespace) -> Result<(TcpStream, TcpStream)> {
+    connect_within(PATIENCE, client, address, server)
+}
+
+fn connect_within(
+    limit: Duration,
+    client: &Namespace,
+    address: &str,
+    server: &Namespace,
+) -> Result<(TcpStream, TcpStream)> {
     let listener = server.enter(|| Ok(TcpListener::bind((Ipv4Addr::UNSPECIFIED, PORT))?))?;
-    let near = client.enter(|| Ok(TcpStream::connect_timeout(&address.parse()?, scaled(ATTEMPT))?))?;
-    let far = accept(&listener, scaled(ATTEMPT))?;
+    let near = client.enter(|| Ok(TcpStream::connect_timeout(&address.parse()?, scaled(limit))?))?;
+    let far = accept(&listener, scaled(limit))?;
     for end in [&near, &far] {
         end.set_read_timeout(Some(scaled(PATIENCE)))?;
         end.set_write_timeout(Some(scaled(PATIENCE)))?;
@@ -60,9 +76,23 @@ pub fn connect(client: &Namespace, address: &str, server: &Namespace) -> Result<
 
 /// Exchanges a datagram of several fragments; returns the source that the server sees
 pub fn udp_source(client: &Namespace, address: &str, server: &Namespace) -> Result<String> {
+    udp_source_within(PATIENCE, client, address, server)
+}
+
+/// [`udp_source`] with little time, for an attempt that is repeated
+pub fn try_udp_source(client: &Namespace, address: &str, server: &Namespace) -> Result<String> {
+    udp_source_within(ATTEMPT, client, address, server)
+}
+
+fn udp_source_within(
+    limit: Duration,
+    client: &Namespace,
+    address: &str,
+    server: &Namespace,
+) -> Result<String> {
     let bind = |namespace: &Namespace, port| {
         let socket = namespace.enter(|| Ok(UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port))?))?;
-        socket.set_read_timeout(Some(scaled(ATTEMPT)))?;
+        socket.set_read_timeout(Some(scaled(limit)))?;
         anyhow::Ok(socket)
     };
     let (near, far) = (bind(client, 0)?, bind(server, PORT)?);

@@ -39,7 +39,11 @@ fn act(lab: &mut Lab) -> Result<()> {
     }
     inner.end()?;
     wait_overlaps(host2, 0)?;
-    let address = only(&host3.attach_any(&lab.container("late")?, &[])?)?;
+    let late = lab.container("late")?;
+    // The range is full for the third host until it has heard of that too.
+    let (address, _took) = wait_for("the third host has an address", AGREED, || {
+        only(&host3.attach_any(&late, &[])?).map(Look::Done)
+    })?;
     ensure!(subnet.contains(address), "{address} is in use");
     wider_requests_free_nothing(lab)
 }

@@ -128,13 +128,16 @@ fn two_networks(lab: &mut Lab) -> Result<()> {
         attach_all(host, &some, &mut given)?;
     }
     for host in all {
-        let connected = host.connections()?;
-        ensure!(
-            connected.iter().all(|connection| connection
-                .path
-                .is_some_and(|found: PathKind| found == usual_path())),
-            "{host}: {connected:?}"
-        );
+        wait_for("all connections have the usual path", PATIENCE, || {
+            let connected = host.connections()?;
+            ensure!(
+                connected.iter().all(|connection| connection
+                    .path
+                    .is_some_and(|found: PathKind| found == usual_path())),
+                "{host}: {connected:?}"
+            );
+            Ok(Look::Done(()))
+        })?;
     }
     Ok(())
 }

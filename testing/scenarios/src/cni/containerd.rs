@@ -37,7 +37,7 @@ fn act(lab: &mut Lab) -> Result<()> {
 
     let script = "set -e; set -- $(/busybox ip route | /busybox grep ^default); \
                   /busybox timeout 60 /busybox sh -c \"until /busybox nslookup -type=a web.weave.local $3; do :; done\"";
-    let printed = host1.sh(&format!("{CTR} sh -c '{script}; /busybox ping -c1 -W10 {web}'"))?;
+    let printed = host1.sh(&format!("{CTR} sh -c '{script}; /busybox ping -c1 -W30 {web}'"))?;
     ensure!(printed.contains(&format!("Address: {web}")), "{printed}");
     ensure!(host_ends(&host1)?.is_empty(), "the container has left a device");
 

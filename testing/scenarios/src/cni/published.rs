@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, Result, ensure};
 use lab::judge::nft;
-use lab::judge::translated::{sees, source};
+use lab::judge::translated::{sees, try_source};
 use lab::requirement::{Kernel, Skip};
 use lab::topology::Lab;
 use lab::weave::{Launch, launch_mesh, usual_path};
@@ -56,7 +56,7 @@ fn act(lab: &mut Lab) -> Result<()> {
         sees(one, &format!("{client}:80"), outside, &node)?;
         sees(outside, &format!("{node}:8080"), one, &client)?;
         ensure!(
-            source(outside, &format!("{own}:80"), one).is_err(),
+            try_source(outside, &format!("{own}:80"), one).is_err(),
             "the pod is open to the underlay"
         );
         anyhow::Ok(())

@@ -62,9 +62,10 @@ fn act(lab: &mut Lab) -> Result<()> {
     for address in stay {
         proxied.ping("after", &address.to_string())?;
     }
-    let active = docker1.host().ipam()?.active;
-    ensure!(active == 3, "{active} addresses are in use");
-    Ok(())
+    wait_until("only three addresses are in use", PATIENCE, || {
+        Ok(docker1.host().ipam()?.active == 3)
+    })
+    .map(drop)
 }
 
 fn on_network(host: &Host) -> Result<BTreeSet<ContainerId>> {

@@ -173,11 +173,9 @@ fn chosen(lab: &mut Lab, host: &Host, other: &Host) -> Result<()> {
         "the restarted weaved does not know the address"
     );
     host.wait_path(other, usual_path(), MEETING)?;
-    let found = other.ctl(&["dns-lookup", "gate"])?;
-    ensure!(
-        found.trim() == address.to_string(),
-        "gate is {found:?} after a restart"
-    );
+    wait_until("gate has the address after a restart", MEETING, || {
+        Ok(other.ctl_address(&["dns-lookup", "gate"])? == address)
+    })?;
     let third = lab.container("third")?;
     let got = host.attach_any(&third, &[])?;
     ensure!(

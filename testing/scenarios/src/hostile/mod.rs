@@ -14,7 +14,7 @@ use lab::judge::ping::Pings;
 use lab::judge::transfer::{Ear, speak};
 use lab::site::{Site, full_mesh, launch_and_attach, on_one_network, ping_all_pairs};
 use lab::topology::{ETHERNET, Host, Lab};
-use lab::wait::PATIENCE;
+use lab::wait::{PATIENCE, wait_until};
 use lab::weave::{Launch, PORT, usual_path};
 use model::PathKind;
 
@@ -167,15 +167,22 @@ fn reordered_ones_arrive(lab: &Lab, site1: &Site, site2: &Site, injector: &Injec
     let kept_back = fault::deafen(&site2.host, &site1.host, Traffic::Udp(PORT), 1000)?;
     let words: Vec<Vec<u8>> = (0..10_u8).map(|number| vec![number; 20]).collect();
     let to = SocketAddrV4::new(site2.address, 7);
-    for word in &words {
-        speak(
-            site1.container.namespace(),
-            site1.address,
-            to,
-            std::slice::from_ref(word),
-        )?;
-        // With pauses, so that each is a separate datagram on the wire.
-        std::thread::sleep(Duration::from_millis(5));
+    // A late weaved would send all in one datagram, or only after the fault.
+    for half in words.chunks(words.len() / 2) {
+        let before = capturing.frames_so_far()?.len();
+        for word in half {
+            speak(
+                site1.container.namespace(),
+                site1.address,
+                to,
+                std::slice::from_ref(word),
+            )?;
+            // With pauses, so that each is a separate datagram on the wire.
+            std::thread::sleep(Duration::from_millis(5));
+        }
+        wait_until("weaved sends", PATIENCE, || {
+            Ok(capturing.frames_so_far()?.len() > before)
+        })?;
     }
     kept_back.heal()?;
     let frames = capturing.stop()?.frames()?;

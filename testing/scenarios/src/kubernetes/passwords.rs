@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use lab::cluster::{Cluster, PATIENCE, Pod, Profile, Proxy};
 use lab::judge::capture;
 use lab::judge::chatter::{Chatter, EchoServer, Protocol};
-use lab::judge::translated::source;
+use lab::judge::translated::try_source;
 use lab::requirement::Kernel;
 use lab::topology::Lab;
 use lab::wait::{Look, wait_for};
@@ -102,7 +102,7 @@ fn underlay_shows_no_pod(cluster: &Cluster, server: &Pod) -> Result<()> {
         in_the_clear,
         node.files(),
     )?;
-    let look = || source(node.namespace(), &format!("{address}:80"), &server.namespace).map(Look::Done);
+    let look = || try_source(node.namespace(), &format!("{address}:80"), &server.namespace).map(Look::Done);
     let (seen, _time) = wait_for("the node reaches the Service", PATIENCE, look)?;
     let frames = capturing.stop()?.frames()?.len();
     ensure!(

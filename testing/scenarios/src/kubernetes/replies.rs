@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use lab::judge::ping::Ping;
-use lab::judge::translated::{connect, sees, udp_source};
+use lab::judge::translated::{connect, sees, try_udp_source};
 use lab::requirement::Kernel;
 use lab::topology::{Host, Lab};
 use lab::wait::{Look, PATIENCE, wait_for, wait_until};
@@ -51,7 +51,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     let all_work = || {
         servers.iter().try_for_each(|(service, server)| {
             sees(client, service, server.namespace(), "10.2.0.100")?;
-            let look = || udp_source(client, service, server.namespace()).map(Look::Done);
+            let look = || try_udp_source(client, service, server.namespace()).map(Look::Done);
             let (source, _took) = wait_for(&format!("UDP to {service}"), PATIENCE, look)?;
             ensure!(source == "10.2.0.100", "the server of {service} sees {source}");
             Ok(())

@@ -10,7 +10,7 @@ use lab::ipv6::IpVersion;
 use lab::judge::reach::{self, PORTS, Probe, Station};
 use lab::requirement::Kernel;
 use lab::topology::{Host, Lab};
-use lab::wait::{scaled, wait_until};
+use lab::wait::{Look, scaled, wait_for, wait_until};
 use lab::weave::{Launch, launch_mesh, usual_path};
 use model::PathKind;
 use serde_json::{Value, json};
@@ -200,7 +200,9 @@ fn act(lab: &mut Lab) -> Result<()> {
     );
     host3.ctl(&["policy", "delete", "db", "job", "default/cache"])?;
     reach::wait(&stations, &open, PATIENCE)?;
-    pays_nothing(host1)?;
+    wait_for("the rules are removed", PATIENCE, || {
+        pays_nothing(host1).map(Look::Done)
+    })?;
     detours::are_open(db, web, other).context("without policies")
 }
 

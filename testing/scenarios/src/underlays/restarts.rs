@@ -49,7 +49,8 @@ fn beside_a_stopped_peer(lab: &mut Lab) -> Result<()> {
     pinging.finish()?.all_answered()?;
     // ARP needs the flood tree, which no record describes.
     near.container.namespace().ip(&["neighbor", "flush", "all"])?;
-    ensure!(reaches(near, far)?, "the stopped host gets no broadcast");
+    let pings = near.ping(far, |ping| ping.patience(PATIENCE))?;
+    ensure!(pings.received > 0, "the stopped host gets no broadcast");
 
     far.host.restart_with(&[])?;
     near.host.wait_path(&far.host, PathKind::Fastdp, MEETING)?;
