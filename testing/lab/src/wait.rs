@@ -29,12 +29,20 @@ pub fn is_emulated() -> bool {
 /// Variable that is set while a scenario has the machine for itself
 pub const ALONE: &str = "WEAVE_LAB_ALONE";
 
+/// Variable that is set while a scenario is repeated for its promises about time, and another run has all its steps
+pub const ONLY_PROMISES: &str = "WEAVE_LAB_ONLY_PROMISES";
+
 /// Time limit for a state about whose time nothing is promised; enough for a machine that is busy with other work
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Returns true if this scenario has the machine for itself, so that it can check promises about time
 pub fn is_alone() -> bool {
     std::env::var_os(ALONE).is_some()
+}
+
+/// Returns true if this scenario may leave out each step that checks no promise about time, and prepares none
+pub fn only_promises() -> bool {
+    std::env::var_os(ONLY_PROMISES).is_some()
 }
 
 /// Returns the limit for something that the product promises within this time: the promise itself if the scenario

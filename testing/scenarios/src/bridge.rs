@@ -11,7 +11,7 @@ use lab::ordinary;
 use lab::requirement::Kernel;
 use lab::site::{Site, launch_and_attach, on_one_network, ping_all_pairs};
 use lab::topology::{ETHERNET, Lab};
-use lab::wait::{PATIENCE, promised_or, wait_until};
+use lab::wait::{PATIENCE, only_promises, promised_or, wait_until};
 use lab::weave::{Launch, MEETING, VXLAN_PORT, launch_mesh};
 use model::PathKind;
 
@@ -94,6 +94,10 @@ fn all_hosts(lab: &mut Lab) -> Result<()> {
     }
     weaved_reads_no_broadcast(site1)?;
     hairpin_stays_off(site1)?;
+    if only_promises() {
+        return Ok(());
+    }
+
     ping_all_pairs(&sites)?;
 
     let rate = site1.iperf(site2, Duration::from_secs(1))?;

@@ -18,7 +18,7 @@ use lab::namespace::{sweep_dead, sweep_process};
 use lab::requirement::{Kernel, Skip};
 use lab::signals::{clean_up_on_signals, on_signals};
 use lab::topology::Lab;
-use lab::wait::ALONE;
+use lab::wait::{ALONE, ONLY_PROMISES};
 use lab::weave::NO_CONF;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -163,10 +163,12 @@ pub(crate) fn run_all(selection: Selection<'_>, report: Option<&Path>) -> Result
 
 fn run_apart(run: Run, selection: &Selection<'_>, current: &Mutex<Option<u32>>) -> Result<Report> {
     let backend = selection.backend_of(&run);
+    let is_repeated = selection.part == Some(Part::Timed) && run.gate != Gate::Part(Part::Timed);
     let begun = Instant::now();
     let mut child = Command::new(std::env::current_exe()?)
         .args(["act", &run.to_string(), "--backend", backend.name()])
         .envs((selection.stage == Some(Stage::Alone)).then_some((ALONE, "1")))
+        .envs(is_repeated.then_some((ONLY_PROMISES, "1")))
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())

@@ -16,7 +16,7 @@ use lab::judge::nft;
 use lab::requirement::Skip;
 use lab::site::Site;
 use lab::topology::{ETHERNET, Host, Lab};
-use lab::wait::promised;
+use lab::wait::{only_promises, promised};
 use lab::weave::{Launch, MEETING};
 use model::PathKind;
 
@@ -76,6 +76,9 @@ fn act(lab: &mut Lab) -> Result<()> {
     open.0.host.wait_peers(4, 6, MEETING)?;
     punched.wait_way(Way::Sleeve, promised(MOVE))?;
     punched.finish()?.is_whole()?;
+    if only_promises() {
+        return Ok(());
+    }
 
     let punched = Conversation::start_from((&open.0, open.1), (&filtered.0, filtered.1))?;
     open.0.host.stop()?;

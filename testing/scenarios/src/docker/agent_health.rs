@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, ensure};
 use api::routes;
 use lab::docker::Docker;
 use lab::topology::{Host, Lab};
-use lab::wait::{PATIENCE, promised, wait_until};
+use lab::wait::{PATIENCE, only_promises, promised, wait_until};
 use lab::weave::{Launch, launch_mesh, usual_path};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -53,6 +53,9 @@ fn act(lab: &mut Lab) -> Result<()> {
     docker.end_agent(Signal::SIGKILL)?;
     let took = wait_problems(&host1, "weave_docker", 1, promised(NOTICED))?;
     println!("weave_problems has the killed weave-docker after {took:.1?}");
+    if only_promises() {
+        return Ok(());
+    }
     let name = host1.status()?.router.name;
     let seen = call(&host2, &format!("{}?peer={name}", routes::PEER_STATUS.path), None)?;
     ensure!(seen.to_string().contains("weave_docker"), "host2 sees {seen}");

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use lab::docker::{Client, Docker};
 use lab::topology::{Host, Lab};
-use lab::wait::{Look, promised, wait_for, wait_until};
+use lab::wait::{Look, only_promises, promised, wait_for, wait_until};
 use lab::weave::Launch;
 
 use super::{AT_ONCE, PATIENCE, two_hosts, wait_name};
@@ -39,8 +39,13 @@ fn act(lab: &mut Lab) -> Result<()> {
     let [docker1, docker2] = two_hosts(lab, &Launch::plain().flag(&hold))?;
     docker2.proxied().sleeper("far", &[])?;
     names(&docker1, &docker2).context("names")?;
-    left_alone(&docker1).context("what is left alone")?;
+    if !only_promises() {
+        left_alone(&docker1).context("what is left alone")?;
+    }
     again(&docker1, &docker2).context("a restart")?;
+    if only_promises() {
+        return Ok(());
+    }
     refused(&docker1)
 }
 
@@ -298,6 +303,10 @@ fn again(docker1: &Docker, docker2: &Docker) -> Result<()> {
     ensure!(after == address, "h1 has {after}, and had {address}");
     wait_name(docker2.host(), "h1", &[address], AT_ONCE)?;
     client.ping("h1", "far")?;
+    if only_promises() {
+        client.remove(&["h1"])?;
+        return wait_name(docker2.host(), "h1", &[], AT_ONCE).map(drop);
+    }
     // After the hold time of ended containers, this address is not released.
     wait_until(
         "nothing is kept any more",

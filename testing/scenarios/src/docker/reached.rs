@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, ensure};
 use lab::docker::{Client, Docker};
 use lab::judge::dig;
 use lab::topology::Lab;
-use lab::wait::{Look, promised, wait_for};
+use lab::wait::{Look, only_promises, promised, wait_for};
 use lab::weave::Launch;
 
 use super::{AT_ONCE, NAMES, two_hosts, wait_name};
@@ -38,6 +38,9 @@ fn act(lab: &mut Lab) -> Result<()> {
         let its: Vec<Ipv4Addr> = its.into_iter().map(|(address, _length)| address).collect();
         wait_name(docker1.host(), name, &its, AT_ONCE)?;
         addresses.push((name, its));
+    }
+    if only_promises() {
+        return of_the_host(&docker1, &addresses);
     }
     for (asker, option, begins) in [
         ("in-default", "--env=WEAVE_CIDR=net:default".to_owned(), [10, 32]),

@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use anyhow::{Context as _, Result, ensure};
 use lab::docker::{Client, Docker, IMAGE, Release};
 use lab::topology::{Container, Lab};
-use lab::wait::{promised, wait_until};
+use lab::wait::{only_promises, promised, wait_until};
 use lab::weave::Launch;
 
 use super::{AT_ONCE, PATIENCE, two_hosts, wait_name};
@@ -24,9 +24,14 @@ fn act(lab: &mut Lab) -> Result<()> {
         let clients = [&docker1, &docker2].map(|docker| docker.proxied().version(&program));
         by_name(&docker1, &docker2, &clients).with_context(|| format!("with {}", program.display()))?;
     }
-    one_address(&docker1, &docker2)?;
+    if !only_promises() {
+        one_address(&docker1, &docker2)?;
+    }
     several_addresses(&docker1, &docker2)?;
     none(&docker1, &docker2)?;
+    if only_promises() {
+        return Ok(());
+    }
     left_alone(&docker1)?;
     refused(&docker1)
 }
@@ -119,7 +124,8 @@ fn several_addresses(docker1: &Docker, docker2: &Docker) -> Result<()> {
         }
         Release::Newest => "ip -o -4 address",
     };
-    for _ in 0..5 {
+    let starts = if only_promises() { 0 } else { 5 };
+    for _ in 0..starts {
         let line = ["run", "--rm", "-e", asked, IMAGE, "sh", "-c", program];
         let printed = docker1.proxied().output(&line)?;
         ensure!(

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use lab::docker::{IMAGE, PROXY};
 use lab::topology::{Host, Lab};
-use lab::wait::{Look, promised, wait_for, wait_until};
+use lab::wait::{Look, only_promises, promised, wait_for, wait_until};
 use lab::weave::{Launch, MEETING, usual_path};
 
 use super::unit_reports::{logs_are_selected, peer_sees_stopped_agent};
@@ -61,9 +61,11 @@ fn act(lab: &mut Lab) -> Result<()> {
     machine.output(&launch)?;
     confined(&machine)?;
     let container = Kept::create(&host1, &host2, &machine)?;
-    logs_are_selected(&machine)?;
-    peer_sees_stopped_agent(&machine, &host2, AGENT)?;
-    mounted_socket_outlasts_restarts(&machine)?;
+    if !only_promises() {
+        logs_are_selected(&machine)?;
+        peer_sees_stopped_agent(&machine, &host2, AGENT)?;
+        mounted_socket_outlasts_restarts(&machine)?;
+    }
     killed(&machine)?;
     let line = [
         "docker", "-H", PROXY, "run", "--rm", IMAGE, "ip", "link", "show", "ethwe0",
@@ -102,6 +104,9 @@ fn act(lab: &mut Lab) -> Result<()> {
     }
     stopped(&last, &launch)?;
     container.is_back(&last)?;
+    if only_promises() {
+        return Ok(());
+    }
     docker_is_stopped(&last)?;
     last.output(&["weavectl", "reset"])?;
     for unit in [WEAVED, AGENT] {

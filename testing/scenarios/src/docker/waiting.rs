@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use lab::docker::{Docker, IMAGE};
 use lab::topology::Lab;
-use lab::wait::{promised, wait_until};
+use lab::wait::{only_promises, promised, wait_until};
 use lab::weave::{Launch, MEETING};
 
 use super::PATIENCE;
@@ -44,6 +44,9 @@ fn act(lab: &mut Lab) -> Result<()> {
     );
     let told = first.wait(promised(GIVES_UP))?.refused()?;
     ensure!(told.contains("weaved is unavailable"), "{told}");
+    if only_promises() {
+        return Ok(());
+    }
 
     client
         .run(&[

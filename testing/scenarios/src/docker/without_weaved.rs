@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use lab::docker::{Docker, IMAGE};
 use lab::topology::Lab;
-use lab::wait::promised;
+use lab::wait::{only_promises, promised};
 use lab::weave::Launch;
 
 use super::one_host;
@@ -36,6 +36,9 @@ fn act(lab: &mut Lab) -> Result<()> {
     refused(&docker, "by the plugin", || {
         by_plugin.run(&["run", "--name", "c2", "--net=weave", IMAGE, "true"])
     })?;
+    if only_promises() {
+        return Ok(());
+    }
     docker.direct().remove(&["c1", "c2"])?;
 
     // Containers outside the network, and containers on it.

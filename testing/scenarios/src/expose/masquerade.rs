@@ -11,6 +11,7 @@ use lab::namespace::Namespace;
 use lab::requirement::Kernel;
 use lab::requirement::Skip;
 use lab::topology::{Container, ETHERNET, Host, Lab};
+use lab::wait::only_promises;
 use lab::weave::{Launch, launch_mesh, usual_path};
 
 use super::{reaches, reaches_not, rules};
@@ -34,6 +35,9 @@ fn act(lab: &mut Lab) -> Result<()> {
     near.namespace().sysctl("ipv4/ip_forward", "1")?;
     launch_mesh(&[&near, &far], &Launch::plain(), usual_path())?;
     let place = Place::start(lab, near, far, outside)?;
+    if only_promises() {
+        return rules::act(&place);
+    }
 
     place.leaves_as_its_host("exposed")?;
     place.entered_from_outside()?;

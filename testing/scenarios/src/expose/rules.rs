@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use lab::judge::nft;
-use lab::wait::{promised_or, wait_until};
+use lab::wait::{only_promises, promised_or, wait_until};
 use lab::weave::{Launch, MEETING, usual_path};
 
 use super::masquerade::Place;
@@ -48,6 +48,9 @@ pub(super) fn act(place: &Place) -> Result<()> {
         worst = worst.max(back.with_context(|| format!("after nft {script}"))?);
     }
     println!("rules that somebody flushed are back within {worst:.0?}");
+    if only_promises() {
+        return Ok(());
+    }
     place.leaves_as_its_host("after a flush")?;
     place.among_themselves()?;
     ensure!(

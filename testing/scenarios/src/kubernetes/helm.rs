@@ -7,7 +7,7 @@ use lab::cluster::{Cluster, Proxy};
 use lab::judge::ping::Ping;
 use lab::requirement::Kernel;
 use lab::topology::Lab;
-use lab::wait::promised;
+use lab::wait::{only_promises, promised};
 
 use super::paths::Paths;
 use super::{LIMIT, ensure_update_has_stopped, page, update_under_pings, wait_for_event, wait_for_old_pods};
@@ -74,6 +74,9 @@ fn act(lab: &mut Lab) -> Result<()> {
         pings.longest_silence < promised(Duration::from_secs(1)),
         "the gap is too long"
     );
+    if only_promises() {
+        return Ok(());
+    }
 
     // The old pods go on when the new ones cannot run.
     let upgrade = "helm upgrade weave-net chart --namespace kube-system --reuse-values";

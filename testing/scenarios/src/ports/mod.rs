@@ -15,7 +15,7 @@ use lab::fault::no_nftables::without_nftables;
 use lab::judge::nft;
 use lab::requirement::Kernel;
 use lab::topology::{Container, Host, Lab};
-use lab::wait::{promised_or, wait_until};
+use lab::wait::{only_promises, promised_or, wait_until};
 use lab::weave::{Launch, MEETING, PORT, VXLAN_PORT, launch_mesh, openvswitch_or_sleeve, usual_path};
 
 use self::probe::{Reached, Who, is_told_that_udp_is_closed, send_udp, tcp, tcp_to_open_port};
@@ -57,6 +57,9 @@ fn act(lab: &mut Lab) -> Result<()> {
     launch_mesh(&[&near, &far], &Launch::plain().flag(METRICS), usual_path())?;
     let place = Place::start(lab, near, far)?;
 
+    if only_promises() {
+        return place.filter_comes_back();
+    }
     place.by_link_local()?;
     place.by_the_filter()?;
     place.as_their_host()?;

@@ -5,13 +5,19 @@ use std::net::{Ipv4Addr, SocketAddr};
 use anyhow::{Context as _, Result, ensure};
 use lab::docker::{Client, Docker};
 use lab::judge::dig;
+use lab::wait::only_promises;
 
 use super::{DOMAIN, Hosts, OUTSIDE, finds, misses};
 
 pub(super) fn act(hosts: &Hosts, web: Ipv4Addr) -> Result<()> {
-    short(hosts, web).context("short names")?;
+    if !only_promises() {
+        short(hosts, web).context("short names")?;
+    }
     below(hosts).context("subdomains")?;
     either_case(hosts, web).context("letters of either case")?;
+    if only_promises() {
+        return Ok(());
+    }
     negative(hosts).context("what is not there")
 }
 

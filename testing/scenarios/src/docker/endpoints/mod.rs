@@ -8,7 +8,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use anyhow::{Context as _, Result, ensure};
 use lab::docker::{Docker, IMAGE};
 use lab::topology::Lab;
-use lab::wait::{Look, wait_for, wait_until};
+use lab::wait::{Look, only_promises, wait_for, wait_until};
 use lab::weave::Launch;
 use nix::sys::signal::Signal;
 
@@ -42,7 +42,9 @@ $docker images >/dev/null";
 fn act(lab: &mut Lab) -> Result<()> {
     let host = lab.host("host1")?;
     let [mut docker] = Docker::boot([&host])?;
-    by_launch(&docker)?;
+    if !only_promises() {
+        by_launch(&docker)?;
+    }
     let directory = docker.sh(&format!("mkdir -p {FILES}; echo {FILES}"))?;
     ensure!(directory.trim() == FILES, "{directory}");
     docker
@@ -53,9 +55,14 @@ fn act(lab: &mut Lab) -> Result<()> {
     let flags = secured("");
     let flags: Vec<&str> = flags.split_whitespace().collect();
     docker.start_agent(&flags)?;
-    known(&docker)?;
+    if !only_promises() {
+        known(&docker)?;
+    }
     strangers(&docker)?;
     crowd(&docker)?;
+    if only_promises() {
+        return Ok(());
+    }
     read_again(&docker)?;
     mistakes(&docker)?;
     docker.end_agent(Signal::SIGTERM)?;

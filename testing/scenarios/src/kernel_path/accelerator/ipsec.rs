@@ -5,7 +5,7 @@ use lab::judge::nft;
 use lab::judge::pool::Pool;
 use lab::requirement::is_guest;
 use lab::topology::Lab;
-use lab::wait::promised_or;
+use lab::wait::{only_promises, promised_or};
 
 use super::pools::WARM_ROUNDS;
 use super::stage::{AFTER_AN_EVENT, Part, Stage, WHEN_BUSY};
@@ -22,18 +22,20 @@ pub(super) fn act(lab: &mut Lab) -> Result<()> {
     let pools = stage.service_pools()?;
     stage.wait_skipped(&pools)?;
 
-    // Without a state, the card gets plain VXLAN, as one does that encrypts by itself.
-    stage.script(
-        near,
-        &format!("ip xfrm policy add {SENT} tmpl proto esp level use"),
-    )?;
-    stage.stay_in_the_kernel(&pools).context("optional policy")?;
-    near.restart_with(&[])?;
-    stage
-        .stay_in_the_kernel(&pools)
-        .context("policy before the start")?;
-    stage.script(near, &format!("ip xfrm policy delete {SENT}"))?;
-    stage.wait_skipped(&pools).context("after the policy")?;
+    if !only_promises() {
+        // Without a state, the card gets plain VXLAN, as one does that encrypts by itself.
+        stage.script(
+            near,
+            &format!("ip xfrm policy add {SENT} tmpl proto esp level use"),
+        )?;
+        stage.stay_in_the_kernel(&pools).context("optional policy")?;
+        near.restart_with(&[])?;
+        stage
+            .stay_in_the_kernel(&pools)
+            .context("policy before the start")?;
+        stage.script(near, &format!("ip xfrm policy delete {SENT}"))?;
+        stage.wait_skipped(&pools).context("after the policy")?;
+    }
 
     if let Err(error) = stage.script(near, STATE) {
         ensure!(!is_guest(), error);

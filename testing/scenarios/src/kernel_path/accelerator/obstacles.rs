@@ -10,7 +10,7 @@ use lab::judge::path::carried;
 use lab::judge::pool::{Pool, Shape};
 use lab::judge::tcx::TcxCounter;
 use lab::topology::{Host, Lab};
-use lab::wait::{Look, PATIENCE, is_alone, wait_for};
+use lab::wait::{Look, PATIENCE, is_alone, only_promises, wait_for};
 use serde_json::Value;
 
 use self::Obstacle::{Filter, Program, Queue, Rule};
@@ -142,6 +142,9 @@ impl Stage {
             })?;
         }
         is_honored().context("added after the accelerator")?;
+        if only_promises() {
+            return Ok(());
+        }
 
         host.restart_with(&["--accelerator=off"])?;
         host.restart_with(&["--accelerator=on"])?;

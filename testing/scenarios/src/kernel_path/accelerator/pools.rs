@@ -10,7 +10,7 @@ use lab::judge::chatter::Protocol::{Tcp, Udp};
 use lab::judge::pool::{Pool, Shape};
 use lab::parallel::at_once;
 use lab::topology::Lab;
-use lab::wait::{Look, PATIENCE, wait_for};
+use lab::wait::{Look, PATIENCE, only_promises, wait_for};
 use serde_json::json;
 
 use super::stage::{Part, SERVICES, Stage};
@@ -28,6 +28,9 @@ const NEW_CONNECTIONS: u64 = 50;
 
 pub(super) fn act(lab: &mut Lab) -> Result<()> {
     let stage = Stage::create(lab, true)?;
+    if only_promises() {
+        return stage.common_changes_of_others();
+    }
     let [near, far, _] = &stage.sites;
     near.host.attach(&stage.spare, &[&format!("{NEIGHBOR}/24")])?;
     let destinations = [
