@@ -48,7 +48,7 @@ pub const SUBJECTS: &[Subject] = &[
     Subject {
         name: "names",
         packages: &["dns", "dns-server"],
-        scenarios: &["names-everywhere"],
+        scenarios: &["names-of-one-host", "names-while-apart"],
     },
     Subject {
         name: "policies",

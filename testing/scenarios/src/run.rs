@@ -163,7 +163,8 @@ pub(crate) fn run_all(selection: Selection<'_>, report: Option<&Path>) -> Result
 
 fn run_apart(run: Run, selection: &Selection<'_>, current: &Mutex<Option<u32>>) -> Result<Report> {
     let backend = selection.backend_of(&run);
-    let is_repeated = selection.part == Some(Part::Timed) && run.gate != Gate::Part(Part::Timed);
+    let is_repeated =
+        selection.scope == Some(Scope::Part(Part::Timed)) && run.home != Home::Part(Part::Timed);
     let begun = Instant::now();
     let mut child = Command::new(std::env::current_exe()?)
         .args(["act", &run.to_string(), "--backend", backend.name()])

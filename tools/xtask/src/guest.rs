@@ -60,6 +60,7 @@ const COUNTED: u32 = 4;
 pub(crate) struct Guest {
     limit: Duration,
     label: String,
+    niceness: i8,
     user_mode: UserMode,
     kernel_of: Option<KernelOf>,
     /// The clock of a release's kernel
@@ -72,6 +73,7 @@ impl Guest {
         Self {
             limit,
             label: String::new(),
+            niceness: NICENESS,
             user_mode: UserMode::Own,
             kernel_of: None,
             clock: Clock::for_tests(),
@@ -81,6 +83,12 @@ impl Guest {
     /// Sets the prefix of each output line, to distinguish parallel guests
     pub(crate) fn labeled(mut self, label: &str) -> Self {
         label.clone_into(&mut self.label);
+        self
+    }
+
+    /// Sets its priority on this machine, in place of the usual one
+    pub(crate) fn with_niceness(mut self, niceness: Option<i8>) -> Self {
+        self.niceness = niceness.unwrap_or(NICENESS);
         self
     }
 
@@ -129,7 +137,7 @@ impl Guest {
             Some(kernel) => kernel.command(&files, self.clock),
             None => self.user_mode.command(&files)?,
         };
-        let mut guest = Running::start(&command)?;
+        let mut guest = Running::start(&command, self.niceness)?;
         let code = guest.follow(BOOT * slowness, self.limit * slowness, &self.label)?;
         ensure!(code == 0, "the guest's commands ended with {code}");
         Ok(())
@@ -241,8 +249,8 @@ struct Running {
 }
 
 impl Running {
-    fn start(guest: &Command) -> Result<Self> {
-        let mut supervisor = supervised(guest, NICENESS)
+    fn start(guest: &Command, niceness: i8) -> Result<Self> {
+        let mut supervisor = supervised(guest, niceness)
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(Stdio::null())

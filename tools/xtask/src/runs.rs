@@ -22,6 +22,9 @@ const NATIVE: usize = 3;
 /// Number of scenarios with a cluster at a time; each needs a CPU
 const CLUSTERS: usize = 2;
 
+/// Priority of the scenarios that check promises about time: other work on this machine has to wait for them
+const NICENESS_ALONE: i8 = -19;
+
 /// The kernel's switch on the hosts of scenarios
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Backend {
@@ -101,6 +104,24 @@ struct Queue<'a> {
     claims: PathBuf,
 }
 
+/// The output and the priority of a run of the lab
+#[derive(Debug, Clone, Copy)]
+struct Manner<'a> {
+    /// Prefix of each line
+    label: &'a str,
+    /// None for the usual priority
+    niceness: Option<i8>,
+}
+
+impl<'a> Manner<'a> {
+    const fn labeled(label: &'a str) -> Self {
+        Self {
+            label,
+            niceness: None,
+        }
+    }
+}
+
 /// Runs of the lab, with one report for all
 #[derive(Debug)]
 pub(crate) struct Runs {
@@ -132,7 +153,7 @@ impl Runs {
 
     /// Runs the scenarios that need most of a CPU, one after the other
     pub(crate) fn early(&self, selection: Selection<'_>) -> Result<()> {
-        self.one_by_one("early", selection, "early| ")
+        self.one_by_one("early", selection, Manner::labeled("early| "))
     }
 
     /// Runs the scenarios that pass on a busy machine, several at a time and with all back ends at once
@@ -184,19 +205,29 @@ impl Runs {
         let mut arguments = self.arguments(queue.backend, queue.selection);
         arguments.push(format!("--stage={}", queue.stage));
         arguments.push(format!("--queue={}", queue.claims.display()));
-        self.on_usual_kernel(queue.backend, queue.selection, &arguments, &format!("{number}| "))
+        let label = format!("{number}| ");
+        self.on_usual_kernel(
+            queue.backend,
+            queue.selection,
+            &arguments,
+            Manner::labeled(&label),
+        )
     }
 
     /// Runs the scenarios that check promises about time, one after the other
     pub(crate) fn alone(&self, selection: Selection<'_>) -> Result<()> {
-        self.one_by_one("alone", selection, "")
+        let manner = Manner {
+            label: "",
+            niceness: Some(NICENESS_ALONE),
+        };
+        self.one_by_one("alone", selection, manner)
     }
 
-    fn one_by_one(&self, stage: &str, selection: Selection<'_>, label: &str) -> Result<()> {
+    fn one_by_one(&self, stage: &str, selection: Selection<'_>, manner: Manner<'_>) -> Result<()> {
         let run = |&backend: &Backend| {
             let mut arguments = self.arguments(backend, selection);
             arguments.push(format!("--stage={stage}"));
-            self.on_usual_kernel(backend, selection, &arguments, label)
+            self.on_usual_kernel(backend, selection, &arguments, manner)
         };
         let results: Vec<_> = selection.backends.iter().map(run).collect();
         results.into_iter().collect()
@@ -226,16 +257,22 @@ impl Runs {
         backend: Backend,
         selection: Selection<'_>,
         arguments: &[String],
-        label: &str,
+        Manner { label, niceness }: Manner<'_>,
     ) -> Result<()> {
-        match backend.needs_guest() {
-            _ if self.names_for(arguments)?.is_empty() => Ok(()),
-            true => Guest::new(WHOLE_RUN)
-                .with_user_mode(selection.user_mode())
-                .labeled(label)
-                .run(&self.line(arguments)),
-            false => run_labeled(Command::new(&self.lab).args(arguments), label),
+        if self.names_for(arguments)?.is_empty() {
+            return Ok(());
         }
+        if backend.needs_guest() {
+            let guest = Guest::new(WHOLE_RUN).with_user_mode(selection.user_mode());
+            return guest
+                .with_niceness(niceness)
+                .labeled(label)
+                .run(&self.line(arguments));
+        }
+        // It stays in this session, so that it gets a Ctrl-C and removes its hosts.
+        let mut lab = Command::new("nice");
+        lab.arg(format!("--adjustment={}", niceness.unwrap_or(0)));
+        run_labeled(lab.arg(&self.lab).args(arguments), label)
     }
 
     fn arguments(&self, backend: Backend, Selection { filters, scope, .. }: Selection<'_>) -> Vec<String> {

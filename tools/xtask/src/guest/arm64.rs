@@ -76,7 +76,7 @@ pub(crate) fn run_main_job(workspace: &Workspace, files: &Path) -> Result<()> {
             super::release_kernel::ECONOMY
         ),
     ]);
-    let code = Running::start(&qemu)?.follow(BOOT * EMULATED, LIMIT, "arm64| ")?;
+    let code = Running::start(&qemu, super::NICENESS)?.follow(BOOT * EMULATED, LIMIT, "arm64| ")?;
     ensure!(code == 0, "the main job on arm64 ended with {code}");
     Ok(())
 }
