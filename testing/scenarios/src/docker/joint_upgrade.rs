@@ -1,4 +1,4 @@
-//! The upgrade from release 0.1.0 with the commands of docs/older-releases.md, on hosts with systemd and running containers.
+//! The upgrade from 0.1.0 with the commands of docs/older-releases.md, on hosts with systemd and running containers.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
