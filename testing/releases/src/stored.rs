@@ -4,6 +4,8 @@
 //! format 2                             the number of the format
 //! attachments .multicast_route boolean a field of a value, with its type
 //! exposed-to [] = "published"          a word, which may be the value of an enumeration
+//! tunnels .tunnels.*.mtu integer       a field in a map by the names of peers
+//! table/routes .priority integer       a field of an entry in a topic of the table
 //! ipam/ledger binary 2                 a value that is not JSON, with its own format if it has one
 //! ```
 //!
@@ -28,6 +30,7 @@ pub fn facts(name: &str, bytes: &[u8]) -> Facts {
     let mut facts = Facts::new();
     match (name, serde_json::from_slice::<Value>(bytes), bytes.first()) {
         ("format", Ok(number), _) => facts.extend([format!("format {number}")]),
+        ("table", Ok(section), _) => describe_section(section, &mut facts),
         (_, Ok(value), _) => describe(&format!("{name} "), &value, &mut facts),
         ("ipam/ledger", Err(_), Some(format)) => facts.extend([format!("{name} binary {format}")]),
         (_, Err(_), _) => facts.extend([format!("{name} binary")]),
@@ -85,6 +88,19 @@ fn name(fact: &str) -> Option<&str> {
     fact.split(' ').next()
 }
 
+/// The keys of the entries are data, and each value is a text in JSON, whose form depends on the topic
+fn describe_section(mut section: Value, facts: &mut Facts) {
+    let topic = section["head"]["topic"].as_str().unwrap_or_default();
+    let place = format!("table/{topic} ");
+    if let Some(entries) = section.get_mut("entries").and_then(Value::as_object_mut) {
+        for entry in std::mem::take(entries).into_values() {
+            let inner = entry.as_str().and_then(|text| serde_json::from_str(text).ok());
+            describe(&place, &inner.unwrap_or(entry), facts);
+        }
+    }
+    describe("table ", &section, facts);
+}
+
 fn describe(place: &str, value: &Value, facts: &mut Facts) {
     let form = match value {
         Value::String(text) if is_word(text) && !text.starts_with(DEVICE) => format!("= {value}"),
@@ -99,12 +115,18 @@ fn describe(place: &str, value: &Value, facts: &mut Facts) {
         }
         Value::Object(fields) => {
             for (name, field) in fields {
+                let name = if is_data(name) { "*" } else { name };
                 describe(&format!("{place}.{name}"), field, facts);
             }
             return;
         }
     };
     facts.insert(format!("{} {form}", place.trim_end()));
+}
+
+/// Returns true for a key that is the name of a peer or a hash
+fn is_data(key: &str) -> bool {
+    key.len() >= 16 && key.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b':')
 }
 
 #[cfg(test)]
@@ -150,6 +172,20 @@ mod tests {
         assert_eq!(
             compare(&released, &listed, &without).unwrap(),
             ["lost: exposure .name null"]
+        );
+    }
+
+    #[test]
+    fn keys_that_are_data_are_no_facts() {
+        let tunnels = facts("tunnels", br#"{"02:00:00:00:00:01": {"mtu": 1}}"#);
+        assert_eq!(Vec::from_iter(tunnels), ["tunnels .*.mtu integer"]);
+        let section = br#"{"head": {"topic": "routes"}, "entries": {"21f8": "{\"priority\": 7}"}}"#;
+        assert_eq!(
+            Vec::from_iter(facts("table", section)),
+            [
+                r#"table .head.topic = "routes""#,
+                "table/routes .priority integer"
+            ]
         );
     }
 

@@ -16,7 +16,7 @@ use crate::scenario::Scenario;
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "stored-values",
     "a host with every feature in use stores its values as the last release does, or in a new format",
-    |lab| stored::check(&(&facts(lab, Version::This)? | &facts_of_whole_report())),
+    |lab| stored::check(&facts(lab, Version::This)?),
 );
 
 /// Values whose facts depend on the machine: on its file system, and on whether it has an id
@@ -37,7 +37,7 @@ pub(crate) fn facts(lab: &mut Lab, version: Version) -> Result<Facts> {
         read(&file).map(Look::Done)
     })?;
     println!("{} facts", facts.len());
-    Ok(facts)
+    Ok(&facts | &facts_of_whole_report())
 }
 
 /// A host stores whole reports only beside earlier releases; only their subject differs in form from a policy
