@@ -16,6 +16,8 @@ const NOTABLE: u64 = 25;
 const CONTAINERS: &str = "containers";
 const TUNNELS: &str = "tunnels";
 
+/// The backlog belongs to no device
+const KERNEL: &str = "kernel";
 const BACKLOG: &str = "backlog_full";
 
 /// The queues of weaved itself
@@ -115,7 +117,7 @@ impl Reporter {
         };
         let of_backlog = backlog.map(|value| Reading {
             device: 0,
-            place: "kernel".to_owned(),
+            place: KERNEL.to_owned(),
             reason: BACKLOG,
             value,
         });
@@ -174,6 +176,21 @@ impl QueueDrops {
                 .filter(|((place, _reason), _total)| place == CONTAINERS || place == TUNNELS),
         );
         self.last = Some(last);
+    }
+}
+
+#[cfg(test)]
+impl QueueDrops {
+    /// Returns each series of a host with these devices
+    pub(crate) fn all_series(devices: &[&str]) -> Totals {
+        use DeviceCounter::{Queue, RxDropped, RxMissed, TxDropped};
+        let mut totals = Totals::from([((KERNEL.to_owned(), BACKLOG), 0)]);
+        for &place in devices.iter().chain(&[CONTAINERS, TUNNELS]) {
+            for counter in [Queue, RxDropped, RxMissed, TxDropped] {
+                totals.insert((place.to_owned(), reason_of(counter)), 0);
+            }
+        }
+        totals
     }
 }
 

@@ -6,6 +6,7 @@ use releases::Part;
 use serde_json::json;
 
 use super::*;
+use crate::status::QueueDrops;
 
 /// Returns a status with all optional parts, and two neighbors with the same nickname
 fn host() -> (FullStatus, Vec<Connection>) {
@@ -99,12 +100,13 @@ fn in_dialect(dialect: Dialect) -> String {
         let place = Place::Device(device.to_owned());
         ((place, "NETFILTER_DROP".to_owned()), 3)
     });
+    let queue_drops = QueueDrops::all_series(&["eth0", "weave-sleeve"]);
     let dns = Counters::default();
     let mut registry = registry(
         &status,
         (&connections, Some(0.75)),
         Some(&dns),
-        (&BTreeMap::from(drops), &Totals::new()),
+        (&BTreeMap::from(drops), &queue_drops),
         &latencies,
         dialect,
     );
