@@ -79,7 +79,13 @@ const VALUES: &[(&[&str], &[&str])] = &[
     ),
     (&["--expose-to"], &["host", "underlay,docker", "published"]),
     (&["--label", "--selector"], &["app=web", "app="]),
-    (&["--default"], &["all", "peers", "mtu"]),
+    (&["--selector"], &["app=web,tier=front"]),
+    (&["--source"], &["192.168.50.100", "fd00:50::100"]),
+    (&["--priority"], &["0", "7", "255"]),
+    (
+        &["--default"],
+        &["all", "peers", "mtu", "accept-routes", "steering"],
+    ),
     (&["--add-host"], &["db:10.32.0.7", "db=10.32.0.7"]),
     (
         &["--ipv6-prefix"],
@@ -89,9 +95,12 @@ const VALUES: &[(&[&str], &[&str])] = &[
         &["--masquerade-from"],
         &["10.244.0.0/16", "10.244.0.0/16,10.245.0.0/16", "none"],
     ),
-    (&["--masquerade-from-ipv6"], &["fd00:244::/56"]),
+    (&["--masquerade-from-ipv6"], &["fd00:244::/56", "none"]),
     (&["--ipalloc-join"], &["02:00:00:00:00:01,::2"]),
-    (&["--accept-routes"], &["192.168.50.0/24", "0.0.0.0/0,fd00::/8"]),
+    (
+        &["--accept-routes"],
+        &["192.168.50.0/24", "0.0.0.0/0,fd00::/8", "none"],
+    ),
     (&["--policy-exempt"], &["router", "router,shop/gateway"]),
     (&["--conf-file"], &["10-weave.conflist"]),
     (&["--set"], &["hairpinMode=false"]),
@@ -148,7 +157,7 @@ pub(super) fn variables(programs: &Programs) -> Result<Facts> {
         let settings = text
             .lines()
             .filter_map(|line| line.trim_start_matches(['#', ' ']).split_once('='));
-        let is_name = |name: &&str| name.chars().all(|c| c.is_ascii_uppercase() || c == '_');
+        let is_name = |name: &&str| name.chars().all(|c| matches!(c, 'A'..='Z' | '0'..='9' | '_'));
         names.extend(
             settings
                 .map(|(name, _value)| name)

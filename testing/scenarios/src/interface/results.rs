@@ -36,11 +36,17 @@ const STOPPED: &[Step] = &[
     Code("weavectl status"),
     Code(CHECK),
     Code("weavectl ps"),
+    Code("weavectl ipam reservations"),
+    Code("weavectl route ls"),
     Code("weavectl stop"),
     Code("weavectl reset"),
     Code("weave status"),
     Code("weave stop"),
 ];
+
+/// Gives the host a LAN to which it can advertise a route
+const LAN: &str = "ip link add lan up type veth peer name lan-switch && ip link set lan-switch up &&
+    ip address add 198.51.100.1/24 dev lan";
 
 /// `ONE` and `TWO` stand for containers
 const RUNNING: &[Step] = &[
@@ -111,6 +117,28 @@ const RUNNING: &[Step] = &[
     Code("weave dns-remove 10.0.5.7 -h no-such-name.weave.local"),
     Code("weave forget 127.0.0.1:7001"),
     Output("weave rmpeer no-such-host"),
+    Output("weavectl ipam reservations --format=json"),
+    Output("weavectl ipam reserve db 10.32.5.1/24"),
+    Output("weavectl ipam reserve queue net:10.32.6.0/24"),
+    Code("weavectl ipam reserve db 10.32.5.2/24"),
+    Code("weavectl ipam reserve other 10.32.5.1/24"),
+    Code("weavectl ipam reservations"),
+    Output("weavectl attach name:db ONE"),
+    Code("weavectl attach name:db TWO"),
+    Code("weavectl attach name:no-such-name TWO"),
+    Output("weavectl detach name:db ONE"),
+    Code("weavectl ipam release db queue"),
+    Code("weavectl ipam release no-such-name"),
+    Output("weavectl route ls --format=json"),
+    Code("weavectl restart --accept-routes=198.51.100.0/24"),
+    Code("weavectl route advertise 198.51.100.0/24"),
+    Code("weavectl route advertise 198.51.100.0/24 --selector=app=web --source=198.51.100.100"),
+    Code("weavectl route advertise 203.0.113.0/24"),
+    Code("weavectl route advertise 0.0.0.0/0"),
+    Code("weavectl route ls"),
+    Code("weavectl route withdraw 198.51.100.0/24 --selector=app=web"),
+    Code("weavectl route withdraw 198.51.100.0/24"),
+    Code("weavectl route withdraw 203.0.113.0/24"),
     Code("weavectl restart"),
     Code("weavectl stop"),
 ];
@@ -136,6 +164,8 @@ pub(super) fn facts(lab: &mut Lab, programs: &Programs) -> Result<Facts> {
         }
         Ok(())
     };
+    programs.host.sh(LAN)?;
+    programs.host.namespace().sysctl("ipv4/ip_forward", "1")?;
     let launch = Launch::plain().version(programs.version);
     let mut facts = Facts::new();
     steps("stopped", STOPPED, &mut facts)?;
