@@ -33,7 +33,7 @@ pub struct Stress {
     pair_silence: f64,
     host_silence: f64,
     throttled: Throttled,
-    /// The same with the latest release
+    /// The same with 0.4.0, whose sleeve does not serve flows in turns
     throttled_before: Throttled,
 }
 
@@ -78,7 +78,7 @@ pub fn measure() -> Result<Stress> {
         pair_silence,
         host_silence,
         throttled: throttled(&sealed)?,
-        throttled_before: throttled(&sealed.version(Version::Previous))?,
+        throttled_before: throttled(&sealed.version(Version::Released(releases::V0_4_0)))?,
     })
 }
 

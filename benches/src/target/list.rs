@@ -395,7 +395,7 @@ fn stress() -> [Target; 4] {
             |report| Some(report.stress.iter().map(Stress::silence_ratio).collect()),
         ),
         target(
-            "round trip beside eight streams with a tenth of a core, relative to the release before",
+            "round trip beside eight streams with a tenth of a core, relative to 0.4.0",
             (Native, AtMost(0.3), "×"),
             |report| Some(report.stress.iter().map(Stress::round_trip_ratio).collect()),
         ),

@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, ensure};
 
 /// All releases, beginning with the oldest
-pub const ALL: &[Release] = &[FIRST, V0_2_0, V0_3_0, V0_4_0];
+pub const ALL: &[Release] = &[FIRST, V0_2_0, V0_3_0, V0_4_0, V0_5_0];
 
 /// The oldest release
 pub const FIRST: Release = Release {
@@ -43,6 +43,12 @@ pub const V0_3_0: Release = Release {
 pub const V0_4_0: Release = Release {
     version: "0.4.0",
     commit: "d2c8c9a18958638aec889215f5437b73712029a2",
+};
+
+/// The first release with routes, reservations and steering
+pub const V0_5_0: Release = Release {
+    version: "0.5.0",
+    commit: "d6f8c3212dbb3464307b74aad72b2f6f5b816c98",
 };
 
 /// Releases whose hosts form a network with this version, and whose clients read its responses

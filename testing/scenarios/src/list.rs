@@ -171,7 +171,9 @@ const UPGRADES: &[Scenario] = &[
     upgrade::every_feature::SCENARIO,
     docker::joint_upgrade::SCENARIO,
     addresses::cures::OF_A_SPLIT,
+    crate::datapath::upgrade::FROM_0_4_0,
     crate::datapath::upgrade::FROM_0_3_0,
+    crate::state::reboot::SCENARIO,
     upgrade::migration::SCENARIO,
     interface::inputs::OF_RELEASES,
 ];
@@ -353,6 +355,7 @@ const PACKAGES: &[Scenario] = &[
     systemd::package::SCENARIO,
     systemd::package_formats::SCENARIO,
     systemd::package::rollback::SCENARIO,
+    systemd::package::rollback::WITHOUT_STEERING,
     docker::image::SCENARIO,
 ];
 

@@ -65,31 +65,30 @@ pub(crate) fn programs(releases: &[Release]) -> Result<()> {
     )
 }
 
-/// Like [`programs`], for weaved and weavectl of the latest release; the others would double the gate's wait
-pub(crate) fn latest_daemon() -> Result<()> {
+/// Like [`programs`], for weaved and weavectl of one release; the others would double the gate's wait
+pub(crate) fn daemon(release: Release) -> Result<()> {
     provide(
-        &[releases::LATEST],
+        &[release],
         &Workspace::find()?.directory(DIRECTORY)?,
         Profile::Daemon,
     )
 }
 
-/// Builds the latest release for a benchmark, as the packages are built or else by `cargo build --release`
-pub(crate) fn optimized(links: &Path, is_static: bool) -> Result<()> {
+/// Builds releases for a benchmark, as the packages are built or else by `cargo build --release`
+pub(crate) fn optimized(releases: &[Release], links: &Path, is_static: bool) -> Result<()> {
     let profile = if is_static {
         Profile::Static
     } else {
         Profile::Release
     };
-    provide(&[releases::LATEST], links, profile)
+    provide(releases, links, profile)
 }
 
-/// Has the latest release build its own Debian package, unless the cache has it
-pub(crate) fn debian_package() -> Result<()> {
-    const FILE: &str = "latest.deb";
-    let Release { version, commit } = releases::LATEST;
+/// Has a release build its own Debian package, unless the cache has it
+pub(crate) fn debian_package(Release { version, commit }: Release) -> Result<()> {
+    let file = format!("{version}.deb");
     let workspace = Workspace::find()?;
-    let entry = cache::entry(&format!("package-{commit}"), |directory| {
+    let entry = cache::entry(&format!("package-{version}-{commit}"), |directory| {
         println!("packaging release {version}");
         let scratch = tempfile::tempdir_in(workspace.scratch()?)?;
         let clone = scratch.path();
@@ -108,11 +107,11 @@ pub(crate) fn debian_package() -> Result<()> {
             .env("CARGO_TARGET_DIR", clone.join("target")))?;
         let architecture = Architecture::of_this_machine()?.debian_name();
         let package = clone.join(format!("target/package/weave_{version}_{architecture}.deb"));
-        fs::copy(package, directory.join(FILE))
+        fs::copy(package, directory.join(&file))
             .map(drop)
             .context("cannot keep the package")
     })?;
-    fs::copy(entry.join(FILE), workspace.directory(DIRECTORY)?.join(FILE))
+    fs::copy(entry.join(&file), workspace.directory(DIRECTORY)?.join(&file))
         .map(drop)
         .context("cannot copy the package")
 }

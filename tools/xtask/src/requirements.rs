@@ -17,9 +17,12 @@ const REDIS: Needed = ("redis-server", "redis-server", "moves with its address")
 const NEEDED_FOR_HTTP: &[Needed] = &[("nginx", "nginx", "serves HTTP"), ("wrk", "wrk", "calls it")];
 
 /// The scenarios about upgrades that need only weaved and weavectl of the last release
-const UPGRADES_FROM_LATEST: [&str; 4] = [
+const UPGRADES_FROM_LATEST: [&str; 1] = ["upgrade-of-flows"];
+
+/// Those that need only weaved and weavectl of 0.4.0
+const UPGRADES_FROM_0_4_0: [&str; 4] = [
     "upgrade-undone-with-routes",
-    "upgrade-of-flows",
+    "upgrade-of-stages",
     "upgrade-steering",
     "upgrade-policy-labels",
 ];
@@ -46,15 +49,22 @@ pub(crate) fn provide(names: &[String], suite: Suite) -> Result<()> {
     };
     // Compose comes with it, and also serves the installed Docker.
     newest::docker(suite)?;
-    let has_earlier_upgrade = names
+    let needs_one_daemon =
+        |name: &str| UPGRADES_FROM_LATEST.contains(&name) || UPGRADES_FROM_0_4_0.contains(&name);
+    let has_other_upgrade = names
         .iter()
-        .any(|name| name.contains("upgrade") && !UPGRADES_FROM_LATEST.contains(&name.as_str()));
-    if has_earlier_upgrade || has(&["address-cures-of-a-split"]) {
+        .any(|name| name.contains("upgrade") && !needs_one_daemon(name));
+    if has_other_upgrade || has(&["address-cures-of-a-split"]) {
         previous::programs(releases::ALL)?;
-    } else if has(&["kubernetes-ipv6-prefix"]) {
-        previous::programs(&[releases::V0_4_0])?;
-    } else if has(&UPGRADES_FROM_LATEST) {
-        previous::latest_daemon()?;
+    } else {
+        if has(&["kubernetes-ipv6-prefix"]) {
+            previous::programs(&[releases::V0_4_0])?;
+        } else if has(&UPGRADES_FROM_0_4_0) {
+            previous::daemon(releases::V0_4_0)?;
+        }
+        if has(&UPGRADES_FROM_LATEST) {
+            previous::daemon(releases::LATEST)?;
+        }
     }
     if has(&["package", "docker-image"]) {
         package::package(&[])?;
@@ -64,7 +74,10 @@ pub(crate) fn provide(names: &[String], suite: Suite) -> Result<()> {
         systems::systems(&[Release::Noble])?;
     }
     if has(&["package-rollback"]) {
-        previous::debian_package()?;
+        previous::debian_package(releases::LATEST)?;
+    }
+    if has(&["package-before-steering"]) {
+        previous::debian_package(releases::V0_4_0)?;
     }
     if has(&["beside-firewalld", "beside-ufw", "beside-managers"]) {
         systems::managers()?;

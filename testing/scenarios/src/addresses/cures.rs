@@ -34,7 +34,7 @@ pub(crate) const OF_STATES: Scenario = Scenario::new(
 
 pub(crate) const OF_A_SPLIT: Scenario = Scenario::new(
     "address-cures-of-a-split",
-    "a split that rmpeer has left among hosts of the release before is reported, and ends with their upgrade",
+    "a split that rmpeer has left among hosts of 0.3.0 is reported, and ends with their upgrade",
     of_a_split,
 );
 

@@ -24,6 +24,13 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
 )
 .on(Kernel::Any);
 
+pub(crate) const FROM_0_4_0: Scenario = Scenario::new(
+    "upgrade-of-stages",
+    "the same from 0.4.0, whose stages judge the receiver first",
+    |lab| there_and_back(lab, RECEIVER_FIRST),
+)
+.on(Kernel::Any);
+
 pub(crate) const FROM_0_3_0: Scenario = Scenario::new(
     "upgrade-of-pairs",
     "the same from 0.3.0, which has a flow for each pair; only the way back may lose packets",
@@ -33,12 +40,15 @@ pub(crate) const FROM_0_3_0: Scenario = Scenario::new(
 
 const INTERVAL: Duration = Duration::from_millis(10);
 
-/// For each version, a part of the flows by which only it checks a connection
-const MARKS: [(Version, &str); 3] = [
-    (Version::This, "recirc_id(0x17000000)"),
-    (Version::Previous, "recirc_id(0xc000000)"),
-    (WITH_PAIRS, "recirc(0x10001)"),
+/// Parts of the flows that check a connection, each with the only versions that have it
+const MARKS: [(&[Version], &str); 3] = [
+    (&[Version::This, Version::Previous], "recirc_id(0x17000000)"),
+    (&[RECEIVER_FIRST], "recirc_id(0xc000000)"),
+    (&[WITH_PAIRS], "recirc(0x10001)"),
 ];
+
+/// The release with other stages
+const RECEIVER_FIRST: Version = Version::Released(releases::V0_4_0);
 
 /// The release with policies and without stages
 const WITH_PAIRS: Version = Version::Released(releases::V0_3_0);
@@ -76,8 +86,8 @@ fn there_and_back(lab: &mut Lab, released: Version) -> Result<()> {
             ping.wait_answers(20, PATIENCE)?;
             let result = ping.finish()?;
             println!("{version}: {} of {} pings are lost", result.lost(), result.sent);
-            if version == Version::This && !lab::backend::is_openvswitch() {
-                // The packet filter of the releases drops a packet that is inside it while it is replaced.
+            if version == Version::This && released == RECEIVER_FIRST && !lab::backend::is_openvswitch() {
+                // The packet filter of that release drops a packet that is inside it while it is replaced.
                 ensure!(
                     result.lost() <= 1 && result.duplicates == 0,
                     "on the way from {released}: {result:?}"
@@ -111,7 +121,7 @@ fn replace_weaved(host: &Host, neighbor: &Host, version: Version) -> Result<()> 
         let has = |part| flows.iter().any(|flow| flow.line.contains(part));
         Ok(MARKS
             .into_iter()
-            .all(|(owner, mark)| has(mark) == (owner == version)))
+            .all(|(owners, mark)| has(mark) == owners.contains(&version)))
     };
     wait_until(
         &format!("{host} has the flows of {version}"),

@@ -139,6 +139,11 @@ impl Trial {
     }
 
     fn call_cni(&self, fields: &Value) -> Result<()> {
+        let requested = fields["runtimeConfig"]["ips"].as_array().into_iter().flatten();
+        for name in requested.filter_map(|address| address.as_str()?.strip_prefix("name:")) {
+            let reserve = ["ipam", "reserve", name];
+            self.docker.host().weavectl_of(self.version, &reserve)?.ok()?;
+        }
         let runtime = Runtime::of(self.docker.host(), self.version, "IgnoreUnknown=1;OTHER=a")?;
         for command in ["ADD", "DEL"] {
             runtime.ok(command, (&self.container, "eth0"), fields)?;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::path::Path;
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result, ensure};
 use api::{Attachment, Interface, routes};
 use lab::command::run_here;
 use lab::judge::ping::Ping;
-use lab::topology::{Container, Host, Lab};
+use lab::topology::{Container, ETHERNET, Host, Lab};
 use lab::wait::{Look, PATIENCE, scaled, wait_for, wait_until};
 use model::PathKind;
 use serde_json::{Value, json};
@@ -20,7 +20,7 @@ use crate::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "state-of-releases",
-    "two hosts of each release keep their names, ranges, containers, interfaces, policies and exposed addresses",
+    "two hosts of each release keep their names, ranges, containers, interfaces, policies, exposure, reservations and routes",
     act,
 );
 
@@ -40,10 +40,15 @@ struct Release {
     reserved: u64,
     /// Connections that show the policies
     connections: &'static [Connection],
+    /// Connections that show the routes to the hosts' LAN
+    routed: &'static [Routed],
 }
 
 /// A client, a server and its port, and whether the policies allow it
 type Connection = (&'static str, &'static str, u16, bool);
+
+/// A client, a server on the LAN, and the source address that the server sees
+type Routed = (&'static str, &'static str, &'static str);
 
 const RELEASES: [Release; releases::ALL.len()] = [
     Release {
@@ -55,6 +60,7 @@ const RELEASES: [Release; releases::ALL.len()] = [
         is_open: true,
         reserved: 0,
         connections: &[],
+        routed: &[],
     },
     Release {
         version: "0.2.0",
@@ -65,6 +71,7 @@ const RELEASES: [Release; releases::ALL.len()] = [
         is_open: false,
         reserved: 0,
         connections: &[],
+        routed: &[],
     },
     Release {
         version: "0.3.0",
@@ -75,6 +82,7 @@ const RELEASES: [Release; releases::ALL.len()] = [
         is_open: true,
         reserved: 1,
         connections: UNDER_POLICIES,
+        routed: &[],
     },
     Release {
         version: "0.4.0",
@@ -85,6 +93,23 @@ const RELEASES: [Release; releases::ALL.len()] = [
         is_open: true,
         reserved: 1,
         connections: UNDER_POLICIES,
+        routed: &[],
+    },
+    Release {
+        version: "0.5.0",
+        archive: include_bytes!("fixtures/0.5.0.tar.gz"),
+        underlay: "192.168.9",
+        path: PathKind::Sleeve,
+        copy: None,
+        is_open: true,
+        reserved: 1,
+        connections: UNDER_POLICIES,
+        routed: &[
+            ("queue2", "192.168.48.200", "192.168.48.1"),
+            ("web", "192.168.49.200", "192.168.49.100"),
+            ("job1", "192.168.50.200", "10.40.0.3"),
+            ("pod1", "192.168.51.20", "192.168.48.2"),
+        ],
     },
 ];
 
@@ -99,6 +124,9 @@ const UNDER_POLICIES: &[Connection] = &[
 
 /// Address of the first host's container
 const C1: Ipv4Addr = Ipv4Addr::new(10, 40, 0, 1);
+
+/// Routes of the API whose responses only the reports of later releases have
+const LATER_LISTS: [&str; 4] = ["networks", "labels", "reservations", "advertised-routes"];
 
 /// Time after which a connection counts as dropped
 const SILENCE: Duration = Duration::from_millis(500);
@@ -124,17 +152,8 @@ fn upgrade(lab: &mut Lab, release: &Release) -> Result<()> {
     let [host1, host2] = &lab.hosts_on_segment(["host1", "host2"])?;
     host1.namespace().sysctl("ipv4/ip_forward", "1")?;
     host2.route(C1, host1)?;
-    let archive = lab.files().join("fixture.tar.gz");
-    fs::write(&archive, release.archive)?;
-    // Each directory of the archive is that of a host.
-    run_here(&[
-        "tar",
-        "-xzf",
-        &archive.to_string_lossy(),
-        "-C",
-        &lab.files().to_string_lossy(),
-    ])?
-    .ok()?;
+    let lan = connect_lan(lab, [host1, host2], release.routed)?;
+    unpack(lab, release.archive)?;
     let file = fs::read(host1.state_dir().join("weaved.redb"))?;
     let mut restored = [
         Restored::prepare(lab, host1, &format!("{}.1/24", release.underlay))?,
@@ -174,6 +193,9 @@ fn upgrade(lab: &mut Lab, release: &Release) -> Result<()> {
     for connection in release.connections {
         judge(&restored, *connection)?;
     }
+    for routed in release.routed {
+        judge_route(&restored, &lan, *routed)?;
+    }
     // The first host donates an address from a piece that it wrote before the upgrade.
     host2.ctl(&["expose", "--force", "10.40.0.98/16"])?;
 
@@ -186,14 +208,19 @@ fn upgrade(lab: &mut Lab, release: &Release) -> Result<()> {
     Ok(())
 }
 
+/// Gives the hosts `host1` and `host2` the files of a fixture
+pub(super) fn unpack(lab: &Lab, fixture: &[u8]) -> Result<()> {
+    let (files, archive) = (lab.files(), lab.files().join("fixture.tar.gz"));
+    fs::write(&archive, fixture)?;
+    let (files, archive) = (files.to_string_lossy(), archive.to_string_lossy());
+    // Each directory of the archive is that of a host.
+    run_here(&["tar", "-xzf", &archive, "-C", &files])?.ok().map(drop)
+}
+
 /// Waits until a connection has the expected result
 fn judge(restored: &[Restored], (from, to, port, is_allowed): Connection) -> Result<()> {
-    let find = |id: &str| {
-        let found = restored.iter().find_map(|host| host.containers.get(id));
-        found.with_context(|| format!("no container {id}"))
-    };
-    let (client, _source) = find(from)?;
-    let (server, address) = find(to)?;
+    let (client, _source) = find(restored, from)?;
+    let (server, address) = find(restored, to)?;
     let address = SocketAddr::from((*address, port));
     let _listener = server.namespace().enter(|| Ok(TcpListener::bind(address)?))?;
     let connect = || Ok(TcpStream::connect_timeout(&address, scaled(SILENCE)).is_ok());
@@ -203,6 +230,54 @@ fn judge(restored: &[Restored], (from, to, port, is_allowed): Connection) -> Res
         || Ok(client.namespace().enter(connect)? == is_allowed),
     )
     .map(drop)
+}
+
+/// Waits until a datagram arrives on the LAN with the expected source
+fn judge_route(restored: &[Restored], lan: &Host, (from, to, source): Routed) -> Result<()> {
+    let (client, _address) = find(restored, from)?;
+    let server = lan.namespace().enter(|| Ok(UdpSocket::bind((to, 0))?))?;
+    server.set_read_timeout(Some(scaled(SILENCE)))?;
+    let address = server.local_addr()?;
+    let send = || Ok(UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?.send_to(b"?", address)?);
+    let look = || {
+        client.namespace().enter(send)?;
+        let (_length, sender) = server.recv_from(&mut [0])?;
+        ensure!(sender.ip().to_string() == source, "it has the source {sender}");
+        Ok(Look::Done(()))
+    };
+    wait_for(&format!("{from} reaches {to} as {source}"), PATIENCE, look).map(drop)
+}
+
+fn find<'a>(restored: &'a [Restored], id: &str) -> Result<&'a (Container, Ipv4Addr)> {
+    let found = restored.iter().find_map(|host| host.containers.get(id));
+    found.with_context(|| format!("no container {id}"))
+}
+
+/// Returns a machine with the servers of the routes; if there are any, the hosts get their LAN back
+fn connect_lan(lab: &mut Lab, routers: [&Host; 2], routed: &[Routed]) -> Result<Host> {
+    let lan = lab.host("lan")?;
+    if routed.is_empty() {
+        return Ok(lan);
+    }
+    lab.segment(&[routers[0], routers[1], &lan], ETHERNET)?;
+    for (number, router) in (1..).zip(routers) {
+        let device = router.leg_towards(&lan)?.device;
+        // The stored routes name their device.
+        router.sh(&format!(
+            "ip link set {device} down && ip link set {device} name lan0 up &&
+            ip address add 192.168.48.{number}/22 dev lan0 &&
+            ip address add fd00:50::{number}/64 dev lan0 nodad"
+        ))?;
+        router.namespace().sysctl("ipv4/ip_forward", "1")?;
+    }
+    let device = &lan.legs()[0].device;
+    for (_client, server, _source) in routed {
+        lan.namespace()
+            .ip(&["address", "add", &format!("{server}/22"), "dev", device])?;
+    }
+    // One route of the second host does not masquerade.
+    lan.sh("ip route add default via 192.168.48.2")?;
+    Ok(lan)
 }
 
 impl Restored {
@@ -270,6 +345,12 @@ impl Restored {
             let mut report = call(&self.host, routes::REPORT.path, None)?;
             report["interfaces"] = call(&self.host, routes::INTERFACES.path, None)?;
             report["policies"] = call(&self.host, routes::POLICIES.path, None)?;
+            for list in LATER_LISTS
+                .into_iter()
+                .filter(|list| self.report.get(list).is_some())
+            {
+                report[list] = call(&self.host, &format!("/v1/{list}"), None)?;
+            }
             let found = parts_of(&report);
             ensure!(found == expected, "{found}");
             Ok(Look::Done(()))
@@ -302,7 +383,7 @@ fn with_records(report: &Value) -> Value {
     parts
 }
 
-/// Returns the parts of [`with_records`], with the sum of the owners' shares in place of each share
+/// Returns the parts of [`with_records`] and of [`LATER_LISTS`], with the sum of the owners' shares in place of each share
 fn without_shares(report: &Value) -> Value {
     let owners = report["status"]["ipam"]["owners"]
         .as_array()
@@ -311,7 +392,38 @@ fn without_shares(report: &Value) -> Value {
     let owned: u64 = owners.filter_map(|owner| owner["addresses"].as_u64()).sum();
     let mut parts = with_records(report);
     parts["owners"] = json!(owned);
+    parts["labels"] = json!(project(&report["labels"], &["/host_interface", "/administrator"]));
+    let reservation = [
+        "/name",
+        "/address",
+        "/mac",
+        "/state",
+        "/host/name",
+        "/holder",
+        "/owner",
+    ];
+    parts["reservations"] = json!(project(&report["reservations"], &reservation));
+    let route = [
+        "/prefix",
+        "/selector",
+        "/source",
+        "/next_hop",
+        "/active/name",
+        "/accepted",
+    ];
+    parts["routes"] = json!(project(&report["advertised-routes"], &route));
+    let router = ["/host/name", "/spec", "/state", "/managed"];
+    parts["routers"] = json!(project(&inner(&report["advertised-routes"], "routers"), &router));
+    let definition = ["/host/name", "/runtime", "/removed", "/network"];
+    parts["definitions"] = json!(project(&inner(&report["networks"], "hosts"), &definition));
     parts
+}
+
+/// Joins the lists that the elements of a list have in a field
+fn inner(list: &Value, field: &str) -> Value {
+    let elements = list.as_array().into_iter().flatten();
+    let lists = elements.filter_map(|element| element[field].as_array());
+    lists.flatten().cloned().collect()
 }
 
 /// Creates the veth pair of an attachment

@@ -11,7 +11,7 @@ use lab::topology::{Host, Lab};
 use lab::wait::PATIENCE;
 use lab::weave::Version;
 use model::PathKind;
-use releases::{ROLLING, Release, V0_2_0, V0_3_0, V0_4_0};
+use releases::{ROLLING, Release, V0_2_0, V0_3_0, V0_4_0, V0_5_0};
 
 use super::features::{Features, POD, cni_fields};
 use crate::cni::{Runtime, address_of};
@@ -72,13 +72,16 @@ fn act(lab: &mut Lab) -> Result<()> {
     for &release in ROLLING {
         Version::Released(release).program("weavectl")?;
     }
-    let features = Features::start(lab, Version::This)?;
-    let host = &features.near.host;
+    let mut features = Features::start(lab, Version::This)?;
+    let host = &features.near.host.clone();
     let of_flows = Vec::from_iter(backend::is_openvswitch().then_some(ACTIONS));
     features.work()?;
     clients_read(host, &[&of_flows[..], &[PUBLISHED]].concat())?;
 
     for &release in ROLLING.iter().rev().filter(|release| release.is_since(V0_3_0)) {
+        if !release.is_since(V0_5_0) {
+            features.end_route()?;
+        }
         back_to(lab, &features, release).with_context(|| format!("back to {}", release.version))?;
         host.restart_as(Version::This)?;
         features.work().context("upgraded again")?;

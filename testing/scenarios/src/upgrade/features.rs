@@ -16,6 +16,7 @@ use lab::site::Site;
 use lab::topology::{Container, ETHERNET, Host, Lab};
 use lab::wait::{PATIENCE, wait_until};
 use lab::weave::{Launch, Version};
+use releases::{Release, V0_4_0, V0_5_0};
 use serde_json::{Value, json};
 
 use crate::cni::{Runtime, address_of};
@@ -44,7 +45,16 @@ const SERVICE: Ipv4Addr = Ipv4Addr::new(10, 96, 0, 1);
 /// Address outside the network that has a name
 const OUTSIDE: Ipv4Addr = Ipv4Addr::new(10, 0, 5, 7);
 
-/// Positions among the stations: `web` is on the far host, and all others are on the near one
+/// The network behind the host, the host's address there, and that of a server
+const LAN: &str = "198.51.100.0/24";
+const ROUTER: &str = "198.51.100.1/24";
+const SERVER: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 7);
+
+/// The route to it is only for `web`, which has this egress address
+const SELECTOR: &str = "--selector=app=web";
+const SOURCE: &str = "--source=198.51.100.100";
+
+/// Positions among the stations: `web` is on the far host, and all others are on the near one or behind it
 const WEB: usize = 0;
 const OTHER: usize = 1;
 const DB: usize = 2;
@@ -63,15 +73,21 @@ pub(super) struct Features {
     /// Addresses of the hosts; all others have joined the first
     pub(super) addresses: Vec<Ipv4Addr>,
     stations: Vec<Station>,
+    /// The host advertises the route to its LAN
+    has_route: bool,
 }
 
 impl Features {
     /// Starts a sparse mesh of this version, and uses every feature on one of its hosts
     pub(super) fn start(lab: &mut Lab, version: Version) -> Result<Self> {
+        let has_route = is_since(version, V0_5_0);
         let sites = direct::start(lab, |number| {
             let common = Launch::plain().version(version).password(PASSWORD).flag(SUBNET);
-            let prefix = (version != Version::Released(releases::V0_3_0)).then_some(PREFIX_FLAG);
-            let launch = LATER_FLAGS.into_iter().chain(prefix).fold(common, Launch::flag);
+            let prefix = is_since(version, V0_4_0).then_some(PREFIX_FLAG);
+            let mut launch = LATER_FLAGS.into_iter().chain(prefix).fold(common, Launch::flag);
+            if has_route {
+                launch = launch.flag(&format!("--accept-routes={LAN}"));
+            }
             // The paths to the first host are encrypted.
             if number == 0 { launch } else { launch.flag(TRUSTED) }
         })?;
@@ -88,7 +104,7 @@ impl Features {
         let db = lab.container("db")?;
         let name = db.namespace().name();
         let db_address = host.ctl_address(&["attach", "--label=app=db", "--hostname=db", name])?;
-        if version == Version::This {
+        if is_since(version, V0_5_0) {
             host.ctl(&["ipam", "reserve", "db", &db_address.to_string()])?;
         }
         let web = far.container.namespace().name();
@@ -97,6 +113,10 @@ impl Features {
         host.ctl(&["dns-add", &OUTSIDE.to_string(), "-h", "outside"])?;
         let scopes = "--expose-to=underlay,docker,192.0.2.0/24";
         let gateway = host.ctl_address(&["expose", "-h", "gateway", scopes])?;
+        let server = lab.container("server")?;
+        if has_route {
+            advertise_route(host, &server)?;
+        }
         let pod = lab.container("cart")?;
         let pod_address = add_pod(host, &pod, far.address)?;
         act_as_docker(host)?;
@@ -116,6 +136,7 @@ impl Features {
             (db.namespace(), db_address),
             (pod.namespace(), pod_address),
             (host.namespace(), gateway),
+            (server.namespace(), SERVER),
         ];
         let stations = stations.map(|(namespace, address)| Station::open(namespace, address));
         Ok(Self {
@@ -127,7 +148,20 @@ impl Features {
                 .map(|site| site.host.address())
                 .collect::<Result<_>>()?,
             stations: stations.into_iter().collect::<Result<_>>()?,
+            has_route,
         })
+    }
+
+    /// Withdraws the route, if there is one, and removes its option, as the way back to a release without routes needs
+    pub(super) fn end_route(&mut self) -> Result<()> {
+        if !self.has_route {
+            return Ok(());
+        }
+        self.near.host.ctl(&["route", "withdraw", LAN, SELECTOR])?;
+        self.connect(&[(WEB, SERVER, 80, false)])?;
+        self.near.host.restart_with(&["--default", "accept-routes"])?;
+        self.has_route = false;
+        Ok(())
     }
 
     /// Returns the options of the host that every release since 0.2.0 has
@@ -144,6 +178,9 @@ impl Features {
         self.resolves()?;
         let other = self.stations[OTHER].address;
         self.connect(&[(CART, SERVICE, 80, true), (HOST, other, 80, true)])?;
+        if self.has_route {
+            self.connect(&[(WEB, SERVER, 80, true)]).context("the route")?;
+        }
         self.isolate(true)
     }
 
@@ -190,6 +227,26 @@ pub(super) fn cni_fields() -> Value {
         "runtimeConfig": {"aliases": {"weave": ["cart"]}},
         "ipam": {"routes": [{"dst": "0.0.0.0/0"}]},
     })
+}
+
+/// Returns true if a version has the features of a release
+fn is_since(version: Version, first: Release) -> bool {
+    match version {
+        Version::This | Version::Previous => true,
+        Version::Released(release) => release.is_since(first),
+    }
+}
+
+/// Puts a server on a LAN behind the host, which becomes its router
+fn advertise_route(host: &Host, server: &Container) -> Result<()> {
+    let (router, server) = (host.namespace(), server.namespace());
+    let pair = ["link", "add", "lan", "up", "type", "veth", "peer", "eth0"];
+    router.ip(&[&pair[..], &["netns", server.name()]].concat())?;
+    router.ip(&["address", "add", ROUTER, "dev", "lan"])?;
+    router.sysctl("ipv4/ip_forward", "1")?;
+    server.ip(&["link", "set", "eth0", "up"])?;
+    server.ip(&["address", "add", &format!("{SERVER}/24"), "dev", "eth0"])?;
+    host.ctl(&["route", "advertise", LAN, SELECTOR, SOURCE]).map(drop)
 }
 
 /// Lets a further host join, and bans it

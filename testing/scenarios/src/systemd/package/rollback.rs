@@ -1,4 +1,4 @@
-//! The Debian package of the latest release: the upgrade from it, the way back, and a purge with either version.
+//! The Debian package of a release: the upgrade from it, the way back, and a purge with either version.
 
 use std::fs;
 
@@ -8,6 +8,7 @@ use lab::requirement::{Kernel, Skip};
 use lab::topology::Lab;
 use lab::wait::wait_until;
 use lab::weave::MEETING;
+use releases::Release;
 
 use super::{Computer, Machine, Unit, boot, reach_each_other};
 use crate::scenario::Scenario;
@@ -15,7 +16,14 @@ use crate::scenario::Scenario;
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "package-rollback",
     "from the package of the latest release to this one and back, under traffic; a purge of either leaves nothing",
-    act,
+    |lab| act(lab, releases::LATEST),
+)
+.on(Kernel::Any);
+
+pub(crate) const WITHOUT_STEERING: Scenario = Scenario::new(
+    "package-before-steering",
+    "the same with the package of 0.4.0, which cannot remove the table that steers ARP",
+    |lab| act(lab, releases::V0_4_0),
 )
 .on(Kernel::Any);
 
@@ -25,10 +33,6 @@ struct Package {
     version: &'static str,
 }
 
-const RELEASED: Package = Package {
-    file: "/mnt/latest.deb",
-    version: releases::LATEST.version,
-};
 const CURRENT: Package = Package {
     file: "/mnt/weave.deb",
     version: env!("CARGO_PKG_VERSION"),
@@ -37,13 +41,16 @@ const CURRENT: Package = Package {
 /// A line that the operator adds to `weave.conf`
 const SETTING: &str = "WEAVE_CONN_LIMIT=77";
 
-fn act(lab: &mut Lab) -> Result<()> {
-    let released = downloaded("WEAVE_RELEASES", "releases").map(|directory| directory.join("latest.deb"));
-    let Some(released) = released.filter(|file| file.exists()) else {
-        return Err(Skip(
-            "the package of the latest release is missing; cargo xtask test builds it".to_owned(),
-        )
-        .into());
+fn act(lab: &mut Lab, Release { version, .. }: Release) -> Result<()> {
+    let built =
+        downloaded("WEAVE_RELEASES", "releases").map(|directory| directory.join(format!("{version}.deb")));
+    let Some(built) = built.filter(|file| file.exists()) else {
+        let reason = format!("the package of {version} is missing; cargo xtask test builds it");
+        return Err(Skip(reason).into());
+    };
+    let released = Package {
+        file: "/mnt/released.deb",
+        version,
     };
     let computers = boot(lab, ["bookworm", "trixie"])?;
     let [returning, staying] = &computers[..] else {
@@ -52,8 +59,8 @@ fn act(lab: &mut Lab) -> Result<()> {
     let before = [returning.prepare()?, staying.prepare()?];
     let target = returning.site.host.address()?.to_string();
     for computer in &computers {
-        fs::copy(&released, Machine::mnt(&computer.site.host).join("latest.deb"))?;
-        computer.apt(&["install", RELEASED.file])?;
+        fs::copy(&built, Machine::mnt(&computer.site.host).join("released.deb"))?;
+        computer.apt(&["install", released.file])?;
         computer
             .machine
             .sh(&format!("echo {SETTING} >>/etc/weave/weave.conf"))?;
@@ -70,7 +77,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     for (computer, other, package) in [
         (returning, staying, CURRENT),
         (staying, returning, CURRENT),
-        (returning, staying, RELEASED),
+        (returning, staying, released),
     ] {
         computer.upgrade(other, package.file)?;
         runs(computer, &package)?;
