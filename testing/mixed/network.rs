@@ -8,11 +8,17 @@ use ipnetwork::Ipv4Network;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 
-use crate::peer::{Disk, Peer, Start, present, v0_2_0, v0_3_0, v0_4_0};
+use crate::peer::{Disk, Peer, Start, present, v0_2_0, v0_3_0, v0_4_0, v0_5_0};
 
 type Release = fn(Start, Instant) -> Box<dyn Peer>;
 
-const RELEASES: [Release; 4] = [v0_2_0::start, v0_3_0::start, v0_4_0::start, present::start];
+const RELEASES: [Release; 5] = [
+    v0_2_0::start,
+    v0_3_0::start,
+    v0_4_0::start,
+    v0_5_0::start,
+    present::start,
+];
 /// The index of this version among the releases
 pub const PRESENT: usize = RELEASES.len() - 1;
 /// The index of the last release in which `rmpeer` of a running host splits the view

@@ -272,6 +272,10 @@ release!(v0_4_0, ipam_0_4_0, replica_0_4_0, model_0_4_0, |ipam| ipam
     .disagreements()
     .next()
     .is_some());
+release!(v0_5_0, ipam_0_5_0, replica_0_5_0, model_0_5_0, |ipam| ipam
+    .disagreements()
+    .next()
+    .is_some());
 release!(present, ipam, replica, model, |ipam| ipam
     .disagreements()
     .next()
