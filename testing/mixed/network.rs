@@ -55,6 +55,7 @@ pub struct Network {
 impl Network {
     /// Starts hosts of random releases, which share the range
     pub fn new(seed: u64) -> Self {
+        replica::simulation::remember_signatures();
         let mut rng = StdRng::seed_from_u64(seed);
         let range = ["10.0.0.0/27", "10.0.0.0/25"][rng.random_range(0..2)];
         let mut network = Self {

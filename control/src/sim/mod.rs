@@ -55,6 +55,7 @@ pub(crate) struct World {
 impl World {
     /// Returns hosts that have just started and know no peers
     pub(crate) fn new<const N: usize>(setups: [Setup; N]) -> Self {
+        replica::simulation::remember_signatures();
         let start = Instant::now();
         let mut world = Self {
             start,

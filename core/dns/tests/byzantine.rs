@@ -96,6 +96,7 @@ fn domain() -> Domain {
 
 impl World {
     fn new(seed: u64) -> Self {
+        replica::simulation::remember_signatures();
         let now = Instant::now();
         let mut world = Self {
             honest: Vec::new(),

@@ -144,6 +144,7 @@ struct Mesh {
 
 impl Mesh {
     fn new(count: usize) -> Self {
+        replica::simulation::remember_signatures();
         let peers = (0..count).map(|n| peer(n, 1)).collect();
         Self {
             peers,

@@ -8,6 +8,7 @@ use ipam::full_mesh::FullMesh;
 /// A host without state connects to all others and starts its first container
 #[test]
 fn newcomer_costs_each_host_a_few_messages() {
+    replica::simulation::remember_signatures();
     for hosts in [100, 1000] {
         let mut mesh = FullMesh::seeded(hosts, Instant::now());
         let before: Vec<u64> = mesh.hosts.iter().map(|host| host.work.messages).collect();

@@ -131,6 +131,7 @@ pub fn container(n: u64) -> ContainerId {
 
 impl World {
     pub fn new(seed: u64) -> Self {
+        replica::simulation::remember_signatures();
         Self {
             now: Duration::ZERO,
             rng: StdRng::seed_from_u64(seed),

@@ -52,6 +52,7 @@ pub(super) struct World {
 impl World {
     /// Creates the honest peers, each with the previous one as its target
     pub(super) fn new(seed: u64) -> Self {
+        replica::simulation::remember_signatures();
         let mut rng = StdRng::seed_from_u64(seed);
         let now = Instant::now();
         let hosts = (0..HONEST).map(|id| {
