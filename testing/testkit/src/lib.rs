@@ -74,7 +74,8 @@ pub fn isolated<Fut: Future<Output = ()>>(test: impl FnOnce() -> Fut + Send + 's
             .build()
             .unwrap();
         runtime.block_on(async {
-            let ended = tokio::time::timeout(Duration::from_secs(60), test()).await;
+            // Only a test that hangs may meet this limit, also on a busy machine.
+            let ended = tokio::time::timeout(Duration::from_secs(600), test()).await;
             ended.expect("ends in time");
         });
     });

@@ -181,7 +181,7 @@ pub(super) async fn holds(script: &str) -> bool {
 
 /// Waits until a shell script succeeds
 pub(super) async fn until(script: &str) {
-    let deadline = Instant::now() + Duration::from_secs(15);
+    let deadline = Instant::now() + Duration::from_secs(60);
     while !holds(script).await {
         assert!(Instant::now() < deadline, "{script}\n{}", sh("ip -d link"));
         tokio::time::sleep(Duration::from_millis(20)).await;

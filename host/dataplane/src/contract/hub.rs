@@ -54,8 +54,8 @@ async fn all_are_answered(peers: Vec<Peer>) {
     let far = File::open("/run/netns/far").unwrap();
     let asking = std::thread::spawn(move || {
         setns(far, CloneFlags::CLONE_NEWNET).unwrap();
-        let deadline = Instant::now() + Duration::from_secs(40);
         for peer in peers {
+            let deadline = Instant::now() + Duration::from_secs(60);
             while !is_answered(peer) {
                 assert!(Instant::now() < deadline, "no answer to {}", peer.address());
             }

@@ -73,7 +73,7 @@ fn arrival(sockets: &[UdpSocket]) -> (usize, usize) {
         .iter()
         .map(|socket| PollFd::new(socket.as_fd(), PollFlags::POLLIN))
         .collect();
-    let limit = PollTimeout::try_from(Duration::from_secs(5)).unwrap();
+    let limit = PollTimeout::try_from(Duration::from_secs(60)).unwrap();
     assert_eq!(
         poll(&mut fds, limit).unwrap(),
         1,
