@@ -66,8 +66,27 @@ fn expired_names_are_not_restored_until_their_peer_returns() {
     assert!(mesh.peers[1].names.zone().addresses("c1.weave.local").eq([ip(1)]));
 }
 
+#[test]
+fn peers_fall_quiet_after_a_comparison_that_shows_a_gap() {
+    use Step::{Add, Deliver, Link, Restart};
+    expect_convergence(&[
+        Link(0, 1, true),
+        Link(0, 2, true),
+        Link(2, 3, true),
+        Restart(0),
+        Add(1, 0),
+        Restart(3),
+        Link(0, 1, true),
+        Restart(0),
+        Link(2, 1, true),
+        Deliver(6),
+        Link(1, 2, false),
+        Add(1, 1),
+    ]);
+}
+
 /// Step of a random history
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Copy)]
 enum Step {
     Add(usize, u8),
     Remove(usize, u8),
@@ -99,33 +118,45 @@ proptest! {
     /// After all peers are connected and synchronized, every peer resolves exactly the entries of their owners.
     #[test]
     fn peers_converge_after_any_history(steps in prop::collection::vec(step(), 0..100)) {
-        let mut mesh = Mesh::new(PEERS);
-        for step in steps {
-            match step {
-                Step::Add(peer, n) => {
-                    let name = format!("c{}", n % 4);
-                    mesh.peers[peer].names.add(&name, "a".parse().unwrap(), ip(n)).unwrap();
-                }
-                Step::Remove(peer, n) => {
-                    let filter = Filter { address: Some(ip(n)), ..Filter::default() };
-                    mesh.peers[peer].names.remove(&filter).unwrap();
-                }
-                Step::Link(one, other, up) if one != other => mesh.link((one, other), up),
-                Step::Link(..) => {}
-                Step::Deliver(count) => mesh.deliver(count),
-                Step::Restart(peer) => mesh.restart(peer),
-                Step::Wait(seconds) => mesh.wait(Duration::from_secs(seconds)),
-            }
-        }
-        for other in 1..PEERS {
-            mesh.link((other - 1, other), true);
-        }
-        mesh.settle();
-        mesh.wait(COMPARE);
-        mesh.settle();
-        mesh.expect_equal();
-        mesh.expect_quiet();
+        expect_convergence(&steps);
     }
+}
+
+fn expect_convergence(steps: &[Step]) {
+    let mut mesh = Mesh::new(PEERS);
+    for &step in steps {
+        match step {
+            Step::Add(peer, n) => {
+                let name = format!("c{}", n % 4);
+                mesh.peers[peer]
+                    .names
+                    .add(&name, "a".parse().unwrap(), ip(n))
+                    .unwrap();
+            }
+            Step::Remove(peer, n) => {
+                let filter = Filter {
+                    address: Some(ip(n)),
+                    ..Filter::default()
+                };
+                mesh.peers[peer].names.remove(&filter).unwrap();
+            }
+            Step::Link(one, other, up) if one != other => mesh.link((one, other), up),
+            Step::Link(..) => {}
+            Step::Deliver(count) => mesh.deliver(count),
+            Step::Restart(peer) => mesh.restart(peer),
+            Step::Wait(seconds) => mesh.wait(Duration::from_secs(seconds)),
+        }
+    }
+    for other in 1..PEERS {
+        mesh.link((other - 1, other), true);
+    }
+    mesh.settle();
+    mesh.wait(COMPARE);
+    mesh.settle();
+    mesh.expect_equal();
+    // A peer that got a change ahead of an earlier one asks for that shortly after, even if it has come by then.
+    mesh.run_for(Duration::from_secs(1));
+    mesh.expect_quiet();
 }
 
 struct Peer {
@@ -196,6 +227,16 @@ impl Mesh {
             peer.exchange.handle_timeout(&peer.names, self.now);
         }
         self.collect();
+    }
+
+    /// Lets time pass, with each timeout of an exchange when it is due, and without delay of messages
+    fn run_for(&mut self, time: Duration) {
+        let end = self.now + time;
+        while self.now < end {
+            let timeouts = self.peers.iter().filter_map(|peer| peer.exchange.poll_timeout());
+            self.wait(timeouts.fold(end, Instant::min) - self.now);
+            self.settle();
+        }
     }
 
     fn deliver(&mut self, count: usize) {
