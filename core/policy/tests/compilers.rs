@@ -10,7 +10,6 @@ use proptest::collection::{btree_map, vec};
 use proptest::option;
 use proptest::prelude::*;
 use proptest::sample::select;
-use proptest::test_runner::RngSeed;
 use serde_json::{Value, json};
 
 /// Pods have the addresses 10.0.0.0 and up; the next address has none
@@ -168,7 +167,7 @@ fn check(world: &World, plan: &Plan, [from, to]: [Ipv4Addr; 2]) -> Result<(), Te
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 100, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(100))]
 
     #[test]
     fn sets_and_flows_agree_with_the_evaluator(changes in vec(change(), 12..30)) {

@@ -158,11 +158,6 @@ d:
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig {
-            rng_seed: proptest::test_runner::RngSeed::Fixed(1),
-            ..ProptestConfig::default()
-        })]
-
         #[test]
         fn any_text_is_read_back(text in "(?s).{0,12}|[a1:/. ,#-]{0,6}") {
             let value = json!({ &text: [&text] });

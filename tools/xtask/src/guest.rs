@@ -155,7 +155,9 @@ fn init(script: &str, visible: &Path, modules: &Path) -> String {
     let memory = memory.join(" ");
     let modules = modules.display();
     let settings: String = std::env::vars()
-        .filter(|(name, _value)| name.starts_with("WEAVE_") || name == "RUST_LOG")
+        .filter(|(name, _value)| {
+            name.starts_with("WEAVE_") || name.starts_with("PROPTEST_") || name == "RUST_LOG"
+        })
         .map(|(name, value)| format!(" {name}={}", quoted(&value)))
         .collect();
     format!(

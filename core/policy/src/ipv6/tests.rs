@@ -5,7 +5,6 @@ use ipnetwork::Ipv6Network;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
-use proptest::test_runner::RngSeed;
 use serde_json::{Value, json};
 
 use super::*;
@@ -120,8 +119,6 @@ fn network() -> impl Strategy<Value = Ipv6Network> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(6), ..ProptestConfig::default() })]
-
     #[test]
     fn twins_have_the_verdicts_of_their_addresses(mut blocks in vec((network(), vec(network(), 0..5)), 1..4)) {
         for (cidr, except) in &mut blocks {

@@ -5,7 +5,6 @@ use model::{Ipv6Prefix, Mac};
 use proptest::collection::{btree_map, btree_set, vec};
 use proptest::option;
 use proptest::prelude::*;
-use proptest::test_runner::RngSeed;
 use replica::table::Table;
 use serde_json::{Value, json};
 
@@ -55,7 +54,7 @@ struct Network {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 24, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(24))]
 
     #[test]
     fn changes_in_place_agree_with_a_full_compile(rounds in vec(vec(change(), 1..4), 25)) {

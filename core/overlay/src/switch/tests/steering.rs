@@ -70,7 +70,7 @@ fn requests(from: u8, target: u8) -> [Frame; 2] {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 8, rng_seed: prop::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(8))]
 
     #[test]
     fn flows_follow_any_changes_of_the_directories(returns_replies: bool, changes: [(u8, [u8; 2], u8); 3]) {
