@@ -279,6 +279,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn drops_pins_with_short_presence_first() {
         let (mut pins, mut now) = (Pins::default(), Instant::now());
         let honest = 0..100;

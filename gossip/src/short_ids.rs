@@ -167,6 +167,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn peers_with_the_same_id_compute_different_free_ones() {
         let ids: Vec<(u16, u16)> = (1..=3000).map(|n| (n, n % 700)).collect();
         let table = table(&ids);

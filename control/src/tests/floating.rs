@@ -163,6 +163,7 @@ fn a_host_that_starts_alone_waits_before_it_creates_a_reservation() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_full_host_still_holds_and_routes_and_gets_room_by_a_release() {
     let mut world = with_reservation();
     let name = |number: u32| format!("{}{number}", "n".repeat(300));

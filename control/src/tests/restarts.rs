@@ -121,8 +121,9 @@ fn keeps_path_to_a_lost_neighbor_for_the_time_of_each_failure() {
 #[test]
 fn power_loss_removes_the_path_within_two_seconds_at_any_time() {
     // Echoes are exchanged each minute, and after the return to fastdp.
-    let after_echo = (54_000..56_000).step_by(100).map(|time| (false, time));
-    let after_return = (0..2000).step_by(100).map(|time| (true, time));
+    let step = sim::size(500, 100);
+    let after_echo = (54_000..56_000).step_by(step).map(|time| (false, time));
+    let after_return = (0..2000).step_by(step).map(|time| (true, time));
     for (returns, time) in after_echo.chain(after_return) {
         let mut world = World::new([USUAL; 3]);
         connect_with_detour(&mut world);
@@ -144,7 +145,7 @@ fn power_loss_removes_the_path_within_two_seconds_at_any_time() {
 /// The control connection must not end before the path: the neighbor would be held, with a path that has failed
 #[test]
 fn failure_of_an_idle_path_is_detected_at_any_time() {
-    for phase in 0..60 {
+    for phase in (0..60).step_by(sim::size(5, 1)) {
         let mut world = World::new([USUAL; 3]);
         for host in &mut world.hosts {
             host.sends_frames = false;

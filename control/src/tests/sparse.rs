@@ -77,6 +77,7 @@ fn a_name_costs_a_host_less_than_two_copies_and_passes_a_stalled_parent() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_sparse_mesh_without_cpu_time_keeps_its_paths_and_recovers() {
     starve(mesh::<HOSTS>(&SPARSE, true));
 }

@@ -94,7 +94,7 @@ fn copies_converge_after_any_writes_cuts_and_restarts() {
         let mut rng = StdRng::seed_from_u64(seed);
         let mut world = ring::<HOSTS>();
         let mut contents = vec![Content::new(); HOSTS];
-        for step in 0..60 {
+        for step in 0..sim::size(20, 60) {
             let host = rng.random_range(0..HOSTS);
             match rng.random_range(0..12) {
                 0 => (1..HOSTS).for_each(|distance| world.cut(host, (host + distance) % HOSTS, Wire::Tcp)),

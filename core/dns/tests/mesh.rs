@@ -113,7 +113,7 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(400))]
+    #![proptest_config(ProptestConfig::with_cases(sim::size(40, 400)))]
 
     /// After all peers are connected and synchronized, every peer resolves exactly the entries of their owners.
     #[test]

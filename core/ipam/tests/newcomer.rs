@@ -7,6 +7,7 @@ use ipam::full_mesh::FullMesh;
 
 /// A host without state connects to all others and starts its first container
 #[test]
+#[ignore = "long simulation"]
 fn newcomer_costs_each_host_a_few_messages() {
     replica::simulation::remember_signatures();
     for hosts in [100, 1000] {

@@ -3,6 +3,9 @@
 //! The tests of `gossip`, `ipam`, `dns` and `control` run whole networks in one process. Each has its own hosts; what
 //! they share is here. No program depends on this crate.
 //!
+//! A simulation runs with a few seeds and at a small size; `WEAVE_FULL=1` selects all its seeds and its full size.
+//! A slow test that cannot be small is marked as ignored; the full runs of `cargo xtask` include it.
+//!
 //! `WEAVE_SEED=17` limits random tests to one seed and prints a trace of it; `WEAVE_SEED=0-9999` runs these seeds.
 #![forbid(unsafe_code)]
 #![allow(clippy::print_stdout, clippy::unwrap_used, reason = "only tests use it")]
@@ -12,7 +15,7 @@ mod seeds;
 mod transit;
 
 pub use agenda::Agenda;
-pub use seeds::{for_each_seed, is_traced, selected as selected_seeds};
+pub use seeds::{for_each_seed, is_traced, selected as selected_seeds, size};
 pub use transit::Transit;
 
 /// Returns two ends in order: the key of the link between them

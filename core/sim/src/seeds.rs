@@ -9,24 +9,48 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 /// Environment variable with a seed, `n`, or a range of seeds, `n-m`
 const VARIABLE: &str = "WEAVE_SEED";
 
+/// Environment variable that selects all seeds and the full sizes
+const FULL_VARIABLE: &str = "WEAVE_FULL";
+
+/// Number of seeds in a quick run
+const QUICK_SEEDS: u64 = 2;
+
 /// Number of failures after which no further runs start
 const MAX_FAILURES: usize = 20;
 
-/// Calls `run` with each seed below `count`, and with seeds that once failed, on all processors
+/// Calls `run` with a few seeds, on all processors
 ///
-/// The environment variable `WEAVE_SEED` replaces these seeds.
+/// With `WEAVE_FULL=1`, these are all seeds below `count`, and the `regressions`, which once failed. `WEAVE_SEED`
+/// replaces them.
 ///
 /// # Panics
 ///
 /// If a run panics; the output has the seeds of all failed runs.
 pub fn for_each_seed(count: u64, regressions: &[u64], run: impl Fn(u64) + Sync + RefUnwindSafe) {
-    let seeds = selected().map_or_else(
-        || {
+    run_all(&seeds(count, regressions, selected(), is_full()), run);
+}
+
+/// Returns the size of a simulation, such as its number of hosts: `full` with `WEAVE_FULL=1`, and otherwise `quick`
+pub fn size<T>(quick: T, full: T) -> T {
+    if is_full() { full } else { quick }
+}
+
+fn is_full() -> bool {
+    std::env::var_os(FULL_VARIABLE).is_some_and(|value| value == "1")
+}
+
+fn seeds(count: u64, regressions: &[u64], selected: Option<Range<u64>>, is_full: bool) -> Vec<u64> {
+    match selected {
+        Some(seeds) => seeds.collect(),
+        None if is_full => {
             let others = regressions.iter().copied().filter(|seed| *seed >= count);
             others.chain(0..count).collect()
-        },
-        Range::collect::<Vec<u64>>,
-    );
+        }
+        None => (0..count.min(QUICK_SEEDS)).collect(),
+    }
+}
+
+fn run_all(seeds: &[u64], run: impl Fn(u64) + Sync + RefUnwindSafe) {
     let (next, failures) = (AtomicUsize::new(0), AtomicUsize::new(0));
     let work = || {
         let mut failed = Vec::new();
@@ -86,6 +110,14 @@ mod tests {
 
     use super::*;
 
+    /// `.cargo/config.toml` sets the variables that proptest reads.
+    #[test]
+    fn property_tests_have_a_seed_and_keep_no_failures() {
+        let config = proptest::test_runner::Config::default();
+        assert_ne!(config.rng_seed, proptest::test_runner::RngSeed::Random);
+        assert!(config.failure_persistence.is_none());
+    }
+
     #[test]
     fn parses_seed_and_range() {
         assert_eq!(parse("17"), Some(17..18));
@@ -96,11 +128,26 @@ mod tests {
     }
 
     #[test]
+    fn full_run_has_every_seed_and_each_regression_once() {
+        assert_eq!(seeds(5, &[3, 100], None, true), [100, 0, 1, 2, 3, 4]);
+        assert_eq!(seeds(5, &[3, 100], None, false), [0, 1]);
+    }
+
+    #[test]
+    fn selected_seeds_replace_all_others() {
+        for is_full in [false, true] {
+            assert_eq!(seeds(5, &[100], Some(7..10), is_full), [7, 8, 9]);
+        }
+    }
+
+    #[test]
     fn runs_each_seed_once_and_reports_failures() {
         let seen = Mutex::new(BTreeSet::new());
-        for_each_seed(5, &[3, 100], |seed| assert!(seen.lock().unwrap().insert(seed)));
+        run_all(&[100, 0, 1, 2, 3, 4], |seed| {
+            assert!(seen.lock().unwrap().insert(seed))
+        });
         assert_eq!(seen.into_inner().unwrap(), BTreeSet::from([0, 1, 2, 3, 4, 100]));
-        let failed = catch_unwind(|| for_each_seed(5, &[], |seed| assert_ne!(seed, 2)));
+        let failed = catch_unwind(|| run_all(&[1, 2, 3], |seed| assert_ne!(seed, 2)));
         let text = failed.unwrap_err();
         assert_eq!(text.downcast_ref::<String>().unwrap(), "failed: [2]");
     }

@@ -198,6 +198,7 @@ fn does_not_dial_at_the_connection_limit() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn prefers_peers_with_common_neighbors_over_invented_ones() {
     let mut targets = Dials::new(1);
     let honest = (3000, "198.51.100.1:6783".to_owned());

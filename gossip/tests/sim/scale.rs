@@ -12,7 +12,7 @@ use crate::world::{World, address};
 
 #[test]
 fn many_hosts_that_know_one_find_all_others() {
-    let count = host_count(200);
+    let count = host_count(sim::size(36, 200));
     let mut world = start(1, count);
     let took = converge(&mut world, secs(30));
     println!("all of {count} hosts listed {took:?} after the last start");
@@ -39,6 +39,7 @@ fn many_hosts_that_know_one_find_all_others() {
 }
 
 #[test]
+#[ignore = "long simulation"]
 fn a_third_of_all_hosts_may_fail_at_once() {
     let mut world = start(2, 200);
     converge(&mut world, secs(30));
@@ -51,6 +52,7 @@ fn a_third_of_all_hosts_may_fail_at_once() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_spare_connection_is_used_at_once_and_listed_late() {
     let count = 60;
     let mut world = start(7, count);
@@ -81,6 +83,7 @@ fn a_spare_connection_is_used_at_once_and_listed_late() {
 }
 
 #[test]
+#[ignore = "long simulation"]
 fn halves_find_each_other() {
     let count = 100;
     for (seed, cut_for) in [(3, 20), (4, 300)] {
@@ -100,6 +103,7 @@ fn halves_find_each_other() {
 /// The storm that ended Weave networks of a hundred hosts: late control tasks miss keepalives, connections flap, each
 /// change makes all tasks later
 #[test]
+#[ignore = "long simulation"]
 fn a_network_of_late_hosts_converges() {
     for (mode, count) in [(MeshMode::Sparse, 100), (MeshMode::Full, 40)] {
         let mut world = World::new(5, count);
@@ -121,6 +125,7 @@ fn a_network_of_late_hosts_converges() {
 }
 
 #[test]
+#[ignore = "long simulation"]
 fn a_connection_limit_leaves_nobody_alone() {
     for (mode, limit) in [(MeshMode::Full, 30), (MeshMode::Full, 4), (MeshMode::Auto, 5)] {
         let count = 100;

@@ -8,16 +8,15 @@ use anyhow::{Context as _, Result};
 
 use crate::build::Workspace;
 use crate::command::{cargo, run};
-use crate::previous;
+use crate::{previous, unit_tests};
 
 /// The crates that the simulation needs of each release
 const CRATES: [&str; 3] = ["ipam", "model", "replica"];
 
 /// Runs this number of random histories of each simulation, unless `WEAVE_SEED` selects others
 pub(crate) fn simulate(histories: u32) -> Result<()> {
-    let mut alone = cargo();
+    let mut alone = unit_tests::optimized_tests()?;
     alone.args([
-        "test",
         "--workspace",
         "--test=simulation",
         "--",

@@ -6,6 +6,7 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 
 use crate::command::{cargo, output};
+use crate::unit_tests::slow_tests;
 
 /// Unit tests, and scenarios with their back end
 const EXPECTED: &[&str] = &[
@@ -43,9 +44,12 @@ pub(crate) fn are_expected(skipped: impl Iterator<Item = String>) -> Result<()> 
     Ok(())
 }
 
-/// Prints and checks the ignored unit tests, except those of these programs and filters, which run in a guest
+/// Prints and checks the ignored unit tests, except the slow ones, which have runs of their own, and those of these programs
+/// and filters, which run in a guest
 pub(crate) fn unit_tests(in_guest: &[(PathBuf, &str)]) -> Result<()> {
     let mut skipped = ignored(cargo().args(["test", "--quiet", "--workspace", "--tests", "--"]))?;
+    let slow = slow_tests()?;
+    skipped.retain(|name| !slow.contains(name));
     for (program, filter) in in_guest {
         let elsewhere = ignored(Command::new(program).arg(filter))?;
         skipped.retain(|name| !elsewhere.contains(name));
@@ -54,7 +58,8 @@ pub(crate) fn unit_tests(in_guest: &[(PathBuf, &str)]) -> Result<()> {
     are_expected(skipped.into_iter())
 }
 
-fn ignored(tests: &mut Command) -> Result<Vec<String>> {
+/// Returns the names of the ignored tests of a command that takes the options of a test program
+pub(crate) fn ignored(tests: &mut Command) -> Result<Vec<String>> {
     let list = output(tests.args(["--list", "--ignored"]))?;
     let names = list.lines().filter_map(|line| line.strip_suffix(": test"));
     Ok(names.map(str::to_owned).collect())

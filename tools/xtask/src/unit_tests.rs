@@ -1,60 +1,53 @@
 //! The tests inside the crates: unit tests, those of the kernel's interfaces, and simulations.
 
+mod simulations;
+#[cfg(test)]
+mod tests;
+
+use std::hash::{BuildHasher as _, RandomState};
 use std::path::PathBuf;
 use std::process::Command;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result};
 
+pub(crate) use self::simulations::{
+    all_seeds, long_simulations, optimized_tests, slow_tests, thousand_hosts,
+};
 use crate::build;
-use crate::command::{cargo, is_installed, output, quoted, run, run_labeled};
+use crate::command::{cargo, is_installed, quoted, run, run_labeled};
 use crate::guest::{Guest, UserMode, WHOLE_RUN};
 use crate::runs::has_open_vswitch;
 
-/// Simulations of large networks that take a quarter of a minute or more; they are in the part `simulations`
-const LONG_SIMULATIONS: [&str; 9] = [
-    "churn::ten_thousand_nodes_come_and_go",
-    "turnover::replacing_every_host_daily_leaks_no_address",
-    "scale::halves_find_each_other",
-    "scale::a_connection_limit_leaves_nobody_alone",
-    "scale::a_third_of_all_hosts_may_fail_at_once",
-    "scale::a_network_of_late_hosts_converges",
-    "newcomer_costs_each_host_a_few_messages",
-    "turnover::network_halves_and_doubles_repeatedly",
-    "turnover::state_and_traffic_stay_bounded_after_mass_failure",
-];
+/// Arguments of cargo that select all unit tests
+const ALL: [&str; 4] = ["--workspace", "--lib", "--bins", "--tests"];
 
-/// Runs all unit tests but the long simulations, and the examples of the documentation
+/// Environment variable with the seed of all property tests; `.cargo/config.toml` has its default
+const PROPERTY_SEED: &str = "PROPTEST_RNG_SEED";
+
+/// Runs all unit tests, each simulation small and with a few seeds, and the examples of the documentation
 pub(crate) fn quick() -> Result<()> {
-    run(runner()?.args(LONG_SIMULATIONS.iter().flat_map(|name| ["--skip", name])))?;
+    run_selected(&ALL.map(str::to_owned))?;
     run_labeled(cargo().args(["test", "--workspace", "--doc", "--quiet"]), "doc| ")
 }
 
-/// Runs the unit tests that [`quick`] leaves out
-pub(crate) fn long_simulations() -> Result<()> {
-    let listed = output(cargo().args(["test", "--quiet", "--workspace", "--tests", "--", "--list"]))?;
-    for name in LONG_SIMULATIONS {
-        ensure!(
-            listed.contains(name),
-            "there is no test {name}; correct the list in {}",
-            file!()
-        );
-    }
-    run(runner()?.args(LONG_SIMULATIONS))
+/// Runs the unit tests of the packages and targets that these arguments of cargo select
+pub(crate) fn run_selected(cargo_arguments: &[String]) -> Result<()> {
+    run(runner()?.args(cargo_arguments))
 }
 
-/// Runs the simulation of a large network at its full size; unit tests have a smaller one
-pub(crate) fn thousand_hosts(filter: &str) -> Result<()> {
-    let mut test = cargo();
-    test.args([
-        "test",
-        "--release",
-        "--package",
-        "gossip",
-        "--test",
-        "sim",
-        filter,
-    ]);
-    run(test.args(["--", "--nocapture"]).env("WEAVE_HOSTS", "1000"))
+/// Runs the property tests and the simulations with seeds that differ in each run, and prints how to repeat them
+pub(crate) fn fresh_seeds() -> Result<()> {
+    // A short seed is easier to type.
+    let seed = RandomState::new().hash_one(()) >> 32;
+    let repeat = format!("{PROPERTY_SEED}={seed} cargo test {}", ALL.join(" "));
+    println!("unit tests with a fresh seed; to repeat them: {repeat}");
+    let properties = run(runner()?.args(ALL).env(PROPERTY_SEED, seed.to_string()))
+        .with_context(|| format!("to repeat a test, add its name to: {repeat}"));
+    let simulations = simulations::with_seeds_from(seed);
+    if let (Err(error), Err(_)) = (&properties, &simulations) {
+        println!("{error:#}");
+    }
+    simulations.and(properties)
 }
 
 /// Returns the test programs that need Open vSwitch, each with the filter for these tests
@@ -87,16 +80,12 @@ fn runner() -> Result<Command> {
         // One more than there are CPUs, for the tests that wait.
         let threads = std::thread::available_parallelism()?.get() + 1;
         tests.args(["nextest", "run", &format!("--test-threads={threads}")]);
+        // Like cargo test, for a program without tests.
+        tests.arg("--no-tests=pass");
     } else {
         println!("cargo-nextest is not installed: cargo test does it");
-        tests.args(["test", "--lib", "--bins", "--tests", "--quiet"]);
+        tests.args(["test", "--quiet"]);
     }
-    tests.args(["--workspace", "--no-fail-fast", "--"]);
+    tests.arg("--no-fail-fast");
     Ok(tests)
-}
-pub(crate) fn all_seeds() -> Result<()> {
-    quick()
-}
-pub(crate) fn run_selected(_a: &[String]) -> Result<()> {
-    quick()
 }

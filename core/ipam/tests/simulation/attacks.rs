@@ -88,6 +88,7 @@ fn rejects_register_without_owners_signature() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn rejects_million_pieces_without_storing_them() {
     let hostile = Hostile::new(200);
     let mut world = world(&hostile);
@@ -177,6 +178,7 @@ fn rejects_long_chain_of_removed_owners() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn limits_records_of_invented_owners() {
     let mut world = world(&Hostile::new(200));
     for n in 0..2000u32 {

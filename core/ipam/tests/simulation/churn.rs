@@ -14,11 +14,12 @@ const BATCH: usize = 4;
 const SOON: Duration = Duration::from_secs(10);
 
 #[test]
-fn hundred_nodes_come_and_go() {
-    come_and_go(100);
+fn some_nodes_come_and_go() {
+    come_and_go(sim::size(12, 100));
 }
 
 #[test]
+#[ignore = "long simulation"]
 fn ten_thousand_nodes_come_and_go() {
     come_and_go(10_000);
 }

@@ -11,8 +11,11 @@ const LEASE: u64 = 300;
 
 /// The moments of a crash, in outputs that the donor still carries out
 const MOMENTS: std::ops::Range<usize> = 0..12;
-/// The number of networks for each moment, which differ in the delays of messages
-const NETWORKS: u64 = 24;
+
+/// Returns the number of networks for each moment, which differ in the delays of messages
+fn networks() -> u64 {
+    sim::size(1, 24)
+}
 
 const fn seconds(n: u64) -> Duration {
     Duration::from_secs(n)
@@ -48,7 +51,7 @@ fn exhaust(world: &mut World, n: usize) {
 
 fn each_crash(run: impl Fn(World)) {
     for moment in MOMENTS {
-        for seed in 0..NETWORKS {
+        for seed in 0..networks() {
             run(crash_of_donor(moment, seed));
         }
     }
@@ -107,7 +110,7 @@ fn heir_waits_for_unreachable_owner() {
 
 #[test]
 fn heir_allocates_no_address_in_use() {
-    for seed in 0..NETWORKS {
+    for seed in 0..networks() {
         let mut world = World::new(seed);
         world.judge.lease = Some(seconds(LEASE));
         for n in 0..3 {

@@ -72,6 +72,7 @@ fn limits_pieces_that_one_message_replaces() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn limits_comparisons_of_unauthorized_registers() {
     let stranger = Hostile::new(200);
     let mut world = world(&stranger);
@@ -128,6 +129,7 @@ fn look(world: &mut World) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn vanished_members_leave_room_for_newcomers() {
     let mut world = world(&Hostile::new(200));
     let invented: Vec<Hostile> = (0..4200u32).map(Hostile::numbered).collect();

@@ -205,7 +205,7 @@ fn operator_removes_dead_owner_of_most_addresses() {
 
 #[test]
 fn removal_spreads_although_others_noticed_death_later() {
-    for number in 0..100 {
+    for number in 0..sim::size(3, 100) {
         let mut world = World::new(number);
         world.judge.lease = Some(seconds(LEASE));
         for _ in 0..3 {

@@ -99,7 +99,7 @@ fn stopped_hosts_vote_again_after_their_return() {
 
 #[test]
 fn strict_former_majority_that_returns_in_a_partition_is_fenced() {
-    for seed in 0..20 {
+    for seed in 0..sim::size(3, 20) {
         let mut world = network(seed, 5, 7);
         world.make_strict();
         for group in [0, 1, 2].chunks(1 + seed as usize % 3) {

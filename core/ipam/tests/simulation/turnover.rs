@@ -56,6 +56,7 @@ fn judge(world: &mut World) {
 }
 
 #[test]
+#[ignore = "long simulation"]
 fn replacing_every_host_daily_leaks_no_address() {
     let mut world = world(3, 6 * HOUR);
     for _ in 0..30 {
@@ -74,6 +75,7 @@ fn replacing_every_host_daily_leaks_no_address() {
 }
 
 #[test]
+#[ignore = "long simulation"]
 fn network_halves_and_doubles_repeatedly() {
     let mut world = world(10, HOUR);
     for round in 0..20 {
@@ -124,6 +126,7 @@ fn state_lost_during_allocations_causes_no_duplicate() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn strict_peer_away_for_longer_than_lease_allocates_nothing_before_contact() {
     let mut world = world(3, HOUR);
     world.make_strict();
@@ -150,6 +153,7 @@ fn strict_peer_away_for_longer_than_lease_allocates_nothing_before_contact() {
 }
 
 #[test]
+#[ignore = "long simulation"]
 fn state_and_traffic_stay_bounded_after_mass_failure() {
     let hosts = 50;
     let mut world = World::new(5);

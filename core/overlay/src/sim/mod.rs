@@ -247,7 +247,7 @@ fn set_path(world: &mut World, (from, to): (usize, usize), kind: u8, mtu: u16) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 128, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(sim::size(16, 128)))]
 
     #[test]
     fn delivers_frames_correctly_after_any_changes(

@@ -27,7 +27,7 @@ fn no_discovery_holds_at_either_end() {
 fn the_connection_limit_counts_direct_paths() {
     let mut world = sparse(12, |world| world.hosts[1].conn_limit = Some(18));
     let strangers = world.strangers(1);
-    let room = 18 - (HOSTS - 1 - strangers.len());
+    let room = 18 - (hosts() - 1 - strangers.len());
     for far in &strangers {
         world.talk(*far, 1, 1);
     }
@@ -44,7 +44,7 @@ fn the_connection_limit_counts_direct_paths() {
 fn the_least_used_path_makes_way() {
     let mut world = sparse(13, |_| {});
     let strangers = world.strangers(1);
-    let connections = HOSTS - 1 - strangers.len() + 3;
+    let connections = hosts() - 1 - strangers.len() + 3;
     world.with(1, |mesh, now| mesh.set_capacity(connections, now));
     strangers[..3].iter().for_each(|far| world.talk(1, *far, 1));
     let least = world.hosts[strangers[1]].name;
@@ -100,6 +100,7 @@ fn a_path_is_encrypted_unless_both_ends_trust_each_other() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_peer_that_asks_without_end_meets_a_budget() {
     let mut world = sparse(16, |_| {});
     let far = world.strangers(1)[0];

@@ -132,6 +132,7 @@ fn connect_makes_a_connection_with_a_relayed_host() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_restart_in_a_full_mesh_closes_no_connection() {
     let mut world = crate::scenarios::full_mesh(9, 31);
     world.stop(3, Some(Departure::Restart));
@@ -145,6 +146,7 @@ fn a_restart_in_a_full_mesh_closes_no_connection() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn pairs_with_frames_stay_direct_when_the_mesh_turns_sparse() {
     let mut world = World::new(10, 40);
     (1..40).for_each(|id| world.hosts[id].targets = vec![0]);

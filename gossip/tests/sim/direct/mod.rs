@@ -13,18 +13,20 @@ use crate::scale::converge;
 use crate::scenarios::secs;
 use crate::world::{HostId, World};
 
-/// Enough hosts that each has many that are not its neighbors
-const HOSTS: usize = 36;
+/// Returns enough hosts that each has several that are not its neighbors
+fn hosts() -> usize {
+    sim::size(22, 36)
+}
 
 /// Returns a settled sparse mesh; `prepare` changes its hosts before they start
 fn sparse(seed: u64, prepare: impl FnOnce(&mut World)) -> World {
-    let mut world = World::new(seed, HOSTS);
+    let mut world = World::new(seed, hosts());
     for (id, host) in world.hosts.iter_mut().enumerate() {
         host.mode = MeshMode::Sparse;
         host.targets = if id == 0 { vec![] } else { vec![0] };
     }
     prepare(&mut world);
-    (0..HOSTS).for_each(|id| world.start(id));
+    (0..hosts()).for_each(|id| world.start(id));
     converge(&mut world, secs(30));
     // Connections that were given up in the meantime end.
     world.run_for(secs(135));

@@ -10,6 +10,7 @@ use crate::scale::{host_count, start};
 const PARTNERS: usize = 20;
 
 #[test]
+#[ignore = "slow"]
 fn many_hosts_with_many_partners_cause_no_gossip() {
     let count = host_count(60);
     let mut world = start(31, count);

@@ -45,6 +45,7 @@ fn messages_of(n: u32, entries: usize) -> Vec<Vec<u8>> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn hostile_origin_cannot_evict_others_within_their_share() {
     let mut here = peer(1);
     here.set_reachable(&(2..20).map(name).collect(), now());
@@ -75,6 +76,7 @@ fn hostile_origin_cannot_evict_others_within_their_share() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn index_follows_large_peers_in_steps() {
     let (mut here, now) = (peer(1), now());
     let [few, many] = [2..4, 2..8].map(|numbers| numbers.map(name).collect::<BTreeSet<_>>());
@@ -126,6 +128,7 @@ fn names_with_many_labels_count_for_more() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn invented_origins_cannot_evict_those_of_other_neighbors() {
     let mut here = peer(1);
     here.set_reachable(&(2..4000).map(name).collect(), now());

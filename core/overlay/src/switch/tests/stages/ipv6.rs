@@ -198,7 +198,7 @@ fn a_host_that_checks_no_sources_keeps_only_ipv4() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 40, rng_seed: RngSeed::Fixed(6), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(sim::size(4, 40)))]
 
     /// The odd packets have no expected result, but the simulated kernel refuses their flows if these overlap.
     #[test]
