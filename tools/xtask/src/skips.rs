@@ -44,8 +44,8 @@ pub(crate) fn are_expected(skipped: impl Iterator<Item = String>) -> Result<()> 
     Ok(())
 }
 
-/// Prints and checks the ignored unit tests, except the slow ones, which have runs of their own, and those of these programs
-/// and filters, which run in a guest
+/// Prints and checks the ignored unit tests, except the slow ones, which have runs of their own, and those of
+/// these programs and filters, which run in a guest
 pub(crate) fn unit_tests(in_guest: &[(PathBuf, &str)]) -> Result<()> {
     let mut skipped = ignored(cargo().args(["test", "--quiet", "--workspace", "--tests", "--"]))?;
     let slow = slow_tests()?;

@@ -136,6 +136,7 @@ fn further_steps(part: Part, stages: &mut Stages, runs: &Runs, backends: &[Backe
             on_kernel_of(KernelOf::Trixie, &["kernel-path", "bpf-on-virtio"]);
         }
         Part::Simulations => {
+            stages.attempt("fresh seeds", unit_tests::fresh_seeds);
             stages.attempt("long simulations", unit_tests::long_simulations);
             stages.attempt("histories of the address allocation", || {
                 addresses::simulate(HISTORIES)

@@ -5,7 +5,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 
 use super::PROPERTY_SEED;
-use crate::build::Workspace;
+use crate::build::{Package, Workspace};
 use crate::command::{cargo, run};
 use crate::skips;
 
@@ -39,17 +39,6 @@ const LONG_SIMULATIONS: [&str; 9] = [
     "turnover::state_and_traffic_stay_bounded_after_mass_failure",
 ];
 
-/// The packages without a library. Selecting them too gives the dependencies the features of the whole workspace
-const PROGRAMS: [&str; 7] = [
-    "cni-plugin",
-    "ctl",
-    "daemon",
-    "docker-agent",
-    "kube-agent",
-    "scenarios",
-    "xtask",
-];
-
 const CONFIGURATION: &str = ".cargo/simulations.toml";
 
 /// Number of fresh seeds of each simulation
@@ -78,7 +67,7 @@ pub(crate) fn long_simulations() -> Result<()> {
 /// Returns the names of the ignored tests that [`all_seeds`] or [`long_simulations`] runs
 pub(crate) fn slow_tests() -> Result<Vec<String>> {
     let mut names = Vec::new();
-    for selection in [libraries(), integration_tests()] {
+    for selection in [libraries()?, integration_tests()] {
         let mut tests = cargo();
         tests.args(["test", "--quiet"]).args(selection).arg("--");
         names.extend(skips::ignored(&mut tests)?);
@@ -124,7 +113,7 @@ fn run_all(variables: &[(&str, String)], options: &[&str]) -> Result<()> {
     unoptimized.arg("test");
     let mut failed = Vec::new();
     for (mut tests, selection) in [
-        (unoptimized, libraries()),
+        (unoptimized, libraries()?),
         (optimized_tests()?, integration_tests()),
     ] {
         tests
@@ -147,12 +136,15 @@ fn run_all(variables: &[(&str, String)], options: &[&str]) -> Result<()> {
 }
 
 /// Returns the arguments of cargo that select [`LIBRARIES`]
-fn libraries() -> Vec<String> {
-    let packages = LIBRARIES.iter().map(|(package, _directory)| package);
-    let packages = packages
-        .chain(&PROGRAMS)
-        .map(|package| format!("--package={package}"));
-    packages.chain(["--lib".to_owned()]).collect()
+fn libraries() -> Result<Vec<String>> {
+    let workspace = Workspace::find()?;
+    let is_listed = |package: &&Package| LIBRARIES.iter().any(|(name, _directory)| *name == package.name);
+    let packages = Vec::from_iter(workspace.packages.iter().filter(is_listed));
+    Ok([
+        workspace.selection_of_packages(&packages),
+        vec!["--lib".to_owned()],
+    ]
+    .concat())
 }
 
 /// Returns the arguments of cargo that select [`INTEGRATION_TESTS`]
