@@ -158,7 +158,14 @@ impl Features {
             return Ok(());
         }
         self.near.host.ctl(&["route", "withdraw", LAN, SELECTOR])?;
-        self.connect(&[(WEB, SERVER, 80, false)])?;
+        wait_until("the route has left the container", PATIENCE, || {
+            Ok(!self
+                .far
+                .container
+                .namespace()
+                .output(&["ip", "route", "show", "table", "all"])?
+                .contains(LAN))
+        })?;
         self.near.host.restart_with(&["--default", "accept-routes"])?;
         self.has_route = false;
         Ok(())
