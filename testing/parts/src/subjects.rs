@@ -67,7 +67,7 @@ pub const SUBJECTS: &[Subject] = &[
     },
     Subject {
         name: "reservations and routes",
-        packages: &[],
+        packages: &["daemon"],
         scenarios: &["reservations", "routes"],
     },
     Subject {
