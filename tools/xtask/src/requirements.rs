@@ -19,7 +19,7 @@ const NEEDED_FOR_HTTP: &[Needed] = &[("nginx", "nginx", "serves HTTP"), ("wrk", 
 /// The scenarios about upgrades that need only weaved and weavectl of the last release
 const UPGRADES_FROM_LATEST: [&str; 1] = ["upgrade-of-flows"];
 
-/// Those that need only weaved and weavectl of 0.4.0
+/// The ones that need only weaved and weavectl of 0.4.0
 const UPGRADES_FROM_0_4_0: [&str; 4] = [
     "upgrade-undone-with-routes",
     "upgrade-of-stages",

@@ -383,7 +383,7 @@ fn with_records(report: &Value) -> Value {
     parts
 }
 
-/// Returns the parts of [`with_records`] and of [`LATER_LISTS`], with the sum of the owners' shares in place of each share
+/// Returns the parts of [`with_records`] and of [`LATER_LISTS`], with the sum of all shares in place of each owner's
 fn without_shares(report: &Value) -> Value {
     let owners = report["status"]["ipam"]["owners"]
         .as_array()
