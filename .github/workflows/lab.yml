@@ -37,7 +37,7 @@ jobs:
         uses: actions/cache/restore@v4
         with:
           path: ${{ env.WEAVE_LAB_CACHE }}
-          key: lab-${{ inputs.part }}-${{ hashFiles('Cargo.toml', 'Cargo.lock', 'tools/xtask/src/guest/lab_kernel/*', 'tools/xtask/src/previous.rs', 'testing/releases/src/lib.rs') }}
+          key: lab-${{ inputs.part }}${{ inputs.ubuntu-mirror && 'ubuntu' }}-${{ hashFiles('Cargo.toml', 'Cargo.lock', 'tools/xtask/src/guest/lab_kernel/*', 'tools/xtask/src/previous.rs', 'testing/releases/src/lib.rs') }}
           restore-keys: lab--
       - run: rustup component add clippy rustfmt
       - if: inputs.ubuntu-mirror != ''

@@ -26,24 +26,26 @@ pub(crate) enum Archive {
 }
 
 impl Archive {
-    /// Returns its address
-    pub(crate) fn mirror(self) -> Result<String> {
-        match self {
-            Self::Debian => mirror::debian(),
-            Self::Ubuntu => mirror::ubuntu(),
-        }
-    }
-
-    /// Returns the components with the packages that the lab uses
-    pub(crate) const fn components(self) -> &'static [&'static str] {
-        match self {
-            Self::Debian => &["main"],
-            Self::Ubuntu => &["main", "universe"],
-        }
+    /// Returns the line of apt's sources for a suite
+    pub(crate) fn source(self, suite: &str) -> Result<String> {
+        let (url, components) = match self {
+            Self::Debian => (mirror::debian()?, "main"),
+            Self::Ubuntu => (mirror::ubuntu()?, "main universe"),
+        };
+        let keys = self.keys()?;
+        ensure!(
+            keys.exists(),
+            "{} is missing: does this machine run Debian?",
+            keys.display()
+        );
+        Ok(format!(
+            "deb [signed-by={}] {url} {suite} {components}\n",
+            keys.display()
+        ))
     }
 
     /// Returns the file with its keys; Debian 13 has a package with those of Ubuntu
-    pub(crate) fn keys(self) -> Result<PathBuf> {
+    fn keys(self) -> Result<PathBuf> {
         let Self::Ubuntu = self else {
             return Ok(DEBIAN_KEYS.into());
         };
@@ -79,14 +81,10 @@ impl Apt {
         suites: &[&str],
         architecture: Option<Architecture>,
     ) -> Result<Self> {
-        let url = archive.mirror()?;
-        let components = archive.components().join(" ");
-        let keys = archive.keys()?;
-        ensure!(
-            keys.exists(),
-            "{} is missing: does this machine run Debian?",
-            keys.display()
-        );
+        let sources: String = suites
+            .iter()
+            .map(|suite| archive.source(suite))
+            .collect::<Result<_>>()?;
         let apt = Self {
             scratch: directory.join(format!("scratch-{}", suites.join("-"))),
             architecture,
@@ -95,8 +93,6 @@ impl Apt {
         for name in ["lists/partial", "cache/archives/partial"] {
             fs::create_dir_all(apt.path(name)).context("cannot create directories for apt")?;
         }
-        let source = |suite| format!("deb [signed-by={}] {url} {suite} {components}\n", keys.display());
-        let sources: String = suites.iter().map(source).collect();
         for (name, text) in [
             ("sources.list", &*sources),
             ("preferences", PREFERENCES),
@@ -104,7 +100,12 @@ impl Apt {
         ] {
             fs::write(apt.path(name), text).context("cannot write the configuration of apt")?;
         }
-        run_quietly(apt.command("apt-get").args(["update", "--error-on=any"]))?;
+        run_quietly(apt.command("apt-get").args(["update", "--error-on=any"])).with_context(|| {
+            format!(
+                "cannot read {suites:?}; for Debian, {} names another mirror",
+                mirror::DEBIAN
+            )
+        })?;
         Ok(apt)
     }
 

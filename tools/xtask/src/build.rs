@@ -70,9 +70,7 @@ impl Workspace {
 
     /// Returns the version of the programs
     pub(crate) fn version(&self) -> Result<&str> {
-        let daemon = self.packages.iter().find(|package| package.name == "daemon");
-        let daemon = daemon.context("the workspace has no package daemon")?;
-        Ok(&daemon.version)
+        Ok(&self.package("daemon")?.version)
     }
 
     /// Returns cargo's arguments for these packages, with the features of the whole workspace
@@ -100,6 +98,23 @@ impl Workspace {
             arguments.extend(names.map(|name| format!("--{kind}={name}")));
         }
         arguments
+    }
+
+    /// Returns the relative paths of all files that git does not ignore, as they are now: with new ones, without deleted
+    pub(crate) fn files(&self) -> Result<Vec<String>> {
+        let mut git = Command::new("git");
+        git.args(["ls-files", "-z", "--cached", "--others", "--exclude-standard"]);
+        let list = output(git.current_dir(&self.root))?;
+        let present = list
+            .split_terminator('\0')
+            .filter(|path| self.root.join(path).is_file());
+        Ok(present.map(str::to_owned).collect())
+    }
+
+    /// Returns the package with this name
+    pub(crate) fn package(&self, name: &str) -> Result<&Package> {
+        let package = self.packages.iter().find(|package| package.name == name);
+        package.with_context(|| format!("the workspace has no package {name}"))
     }
 
     /// Returns the path of a program of the development build
@@ -149,21 +164,20 @@ fn with_product(selection: &[&str]) -> Command {
     command
 }
 
-/// Builds the test with this name, and returns its program
-pub(crate) fn test_program(test: &str) -> Result<PathBuf> {
+/// Builds the tests of a package, and returns the program of the one with this name
+pub(crate) fn test_program(package: &str, test: &str) -> Result<PathBuf> {
     #[derive(Deserialize)]
     struct Message {
         executable: Option<PathBuf>,
         target: Option<Target>,
     }
-    let line = [
-        "test",
-        "--no-run",
-        "--message-format=json",
-        "--workspace",
-        "--tests",
-    ];
-    let text = output(cargo().args(line))?;
+    let workspace = Workspace::find()?;
+    let selection = workspace.selection_of_tests(&[workspace.package(package)?]);
+    let text = output(
+        cargo()
+            .args(["test", "--no-run", "--message-format=json"])
+            .args(selection),
+    )?;
     let messages = text
         .lines()
         .filter_map(|line| serde_json::from_str::<Message>(line).ok());

@@ -20,11 +20,6 @@ pub(crate) const HELM: Package = (
 
 const NEEDED: &[Needed] = &[
     ("curl", "curl", "downloads packages of conda-forge"),
-    (
-        "pip3",
-        "python3-pip",
-        "downloads the library that knows their address",
-    ),
     ("unzip", "unzip", "unpacks them"),
     ("zstd", "zstd", "unpacks them"),
     ("bzip2", "bzip2", "unpacks them"),
@@ -43,7 +38,12 @@ pub(crate) fn provide(directory: &Path, packages: &[Package]) -> Result<()> {
         let done = directory.join(format!("{name}.unpacked"));
         if !done.exists() {
             println!("downloading {name}");
-            fetch(directory, name, hash).with_context(|| format!("cannot get {name} of conda-forge"))?;
+            fetch(directory, name, hash).with_context(|| {
+                format!(
+                    "cannot get {name} of conda-forge; {} can name a mirror",
+                    mirror::CONDA
+                )
+            })?;
             fs::write(done, "")?;
         }
     }
@@ -58,6 +58,7 @@ fn fetch(directory: &Path, name: &str, hash: &str) -> Result<()> {
         "--silent",
         "--show-error",
         "--location",
+        "--netrc-optional",
         "--retry",
         "3",
         "--output",

@@ -7,7 +7,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 
 use crate::build::Workspace;
-use crate::command::{output, run};
+use crate::command::run;
 use crate::python;
 
 /// Words that hide the subject of a sentence
@@ -23,9 +23,8 @@ const MAX_COLUMNS: usize = 120;
 
 /// Fails with all places that break a rule
 pub(crate) fn check(workspace: &Workspace) -> Result<()> {
-    let list = output(Command::new("git").arg("-C").arg(&workspace.root).arg("ls-files"))?;
     let mut found = Vec::new();
-    for path in list.lines() {
+    for path in &workspace.files()? {
         let check: fn(&str) -> Vec<(usize, &'static str)> = match Path::new(path).extension() {
             Some(extension) if extension == "rs" => check_rust,
             Some(extension) if extension == "md" => check_markdown,

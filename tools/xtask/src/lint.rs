@@ -21,7 +21,6 @@ pub(crate) fn lint(is_quick: bool) -> Result<()> {
     stages.attempt("features", || features::check(&workspace));
     stages.attempt("public items", || public_items::check(&workspace));
     stages.attempt("pure crates", purity::check);
-    stages.attempt("BPF objects", || bpf::check(&workspace));
     stages.attempt("clippy for the benchmark with valgrind", || {
         // Cargo does not include it in all targets. The whole workspace: another selection builds with other features.
         run(cargo().args([
@@ -44,10 +43,10 @@ pub(crate) fn lint(is_quick: bool) -> Result<()> {
 }
 
 /// Runs the checks that take seconds; cargo repeats clippy only for changed crates and those above them
-pub(crate) fn changed(workspace: &Workspace, has_rust: bool) -> Result<()> {
+pub(crate) fn changed(workspace: &Workspace, has_code: bool) -> Result<()> {
     let mut stages = Stages::default();
     texts(&mut stages, workspace);
-    if has_rust {
+    if has_code {
         code(&mut stages, workspace);
     }
     stages.conclude()
@@ -74,6 +73,7 @@ fn code(stages: &mut Stages, workspace: &Workspace) {
             .arg(mixed))
     });
     stages.attempt("parts of the daemon", || daemon_parts::check(workspace));
+    stages.attempt("BPF objects", || bpf::check(workspace));
     stages.attempt("clippy", || {
         run(cargo().args([
             "clippy",

@@ -91,7 +91,7 @@ enum Task {
     },
     /// Run the unit tests, the lint and the quick scenarios of what you have changed
     Check {
-        /// Files or directories; default: those that differ from the commit of --since
+        /// Files, directories or crates; default: those that differ from the commit of --since
         paths: Vec<PathBuf>,
         /// Commit to compare with
         #[arg(long, value_name = "COMMIT", default_value = "HEAD", conflicts_with = "paths")]

@@ -11,6 +11,13 @@ use anyhow::{Context as _, Result};
 use crate::build::Workspace;
 use crate::cache;
 use crate::command::{pip, run, sha256};
+use crate::setup::{Needed, setup_only};
+
+const PIP: Needed = (
+    "pip3",
+    "python3-pip",
+    "downloads checkers and the tools of scenarios",
+);
 
 /// Packages that scenarios run: schemathesis, which compares weaved with its own description of the API, or Playwright,
 /// which opens the dashboard in Chromium
@@ -76,6 +83,7 @@ fn provide(name: &str, fetch: impl FnOnce(&Path, &Path) -> Result<()>) -> Result
 }
 
 fn install(list: &Path, packages: &Path) -> Result<()> {
+    setup_only(&[PIP])?;
     println!("  … pip install");
     run(pip("install")
         .args(["--only-binary=:all:", "--target"])

@@ -1,5 +1,6 @@
 //! Releases of Debian and Ubuntu, installed into directories.
 
+use std::fs;
 use std::path::Path;
 use std::process::Command;
 
@@ -56,26 +57,22 @@ impl Release {
     /// Installs the release with these packages into a directory; each hook is a shell command for the new system,
     /// which is `$1`
     pub(crate) fn install(self, packages: &[&str], hooks: &[&str], directory: &Path) -> Result<()> {
-        let mut command = self.mmdebstrap(&packages.join(","))?;
+        let mut command = Self::mmdebstrap(&packages.join(","));
         for hook in hooks {
             command.arg(format!("--customize-hook={hook}"));
         }
-        run_quietly(
-            command
-                .arg(self.name())
-                .arg(directory)
-                .arg(self.archive().mirror()?),
-        )
+        // In a file, mmdebstrap takes each kind of source that apt knows, such as a list of mirrors.
+        let sources = tempfile::Builder::new().suffix(".list").tempfile()?;
+        fs::write(&sources, self.archive().source(self.name())?)?;
+        run_quietly(command.arg(self.name()).arg(directory).arg(sources.path()))
     }
 
-    fn mmdebstrap(self, packages: &str) -> Result<Command> {
+    fn mmdebstrap(packages: &str) -> Command {
         let mut command = Command::new("mmdebstrap");
         command.arg("--format=directory");
         command.arg("--variant=minbase");
-        command.arg(format!("--components={}", self.archive().components().join(",")));
         command.arg(format!("--include={packages}"));
         command.arg("--aptopt=APT::Install-Recommends \"false\"");
-        command.arg(format!("--keyring={}", self.archive().keys()?.display()));
-        Ok(command)
+        command
     }
 }

@@ -25,14 +25,16 @@ enum Language {
 
 /// Checks all new scripts, also those that are not committed yet
 pub(crate) fn check(workspace: &Workspace) -> Result<()> {
-    let git = |arguments: &[&str]| output(Command::new("git").current_dir(&workspace.root).args(arguments));
-    let older = git(&["ls-tree", "-r", "-z", "--name-only", releases::V0_4_0.commit])?;
+    let mut git = Command::new("git");
+    git.args(["ls-tree", "-r", "-z", "--name-only", releases::V0_4_0.commit]);
+    let older = output(git.current_dir(&workspace.root))
+        .context("git lacks the commit of release 0.4.0; in a shallow clone, run git fetch --unshallow")?;
     let older: BTreeSet<&str> = older.split('\0').collect();
-    let present = git(&["ls-files", "-z", "--cached", "--others", "--exclude-standard"])?;
     let mut faults = Vec::new();
-    for path in present
-        .split_terminator('\0')
-        .filter(|path| !older.contains(path))
+    for path in workspace
+        .files()?
+        .iter()
+        .filter(|path| !older.contains(path.as_str()))
     {
         let checked = check_file(workspace, &workspace.root, Path::new(path));
         faults.extend(checked.err().map(|error| format!("{error:#}")));

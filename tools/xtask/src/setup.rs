@@ -77,11 +77,6 @@ const NEEDED_FOR_TESTS: &[Needed] = &[
         "bash-completion",
         "loads completion scripts of packages",
     ),
-    (
-        "pip3",
-        "python3-pip",
-        "downloads schemathesis, which tests the API, and docker-py, whose tests Docker has to pass",
-    ),
 ];
 
 /// Requirements for installing a release into a directory

@@ -47,7 +47,10 @@ pub(crate) fn quick(backends: &[Backend], lint: bool) -> Result<()> {
     stages.attempt("skipped unit tests", || {
         skips::unit_tests(&unit_tests::kernel_tests()?)
     });
-    stages.attempt("results", || runs.conclude());
+    // On a machine with Open vSwitch, the gate has all scenarios with a bridge.
+    if !names.is_empty() {
+        stages.attempt("results", || runs.conclude());
+    }
     let left = runs.names(Selection::of(Scope::Gate, backends))?.len();
     let verdict = stages.conclude();
     println!(

@@ -53,8 +53,11 @@ pub(crate) fn fresh_seeds() -> Result<()> {
 /// Returns the test programs that need Open vSwitch, each with the filter for these tests
 pub(crate) fn kernel_tests() -> Result<[(PathBuf, &'static str); 2]> {
     Ok([
-        (build::test_program("kernel")?, "::"),
-        (build::test_program("dataplane")?, "contract::open_vswitch::"),
+        (build::test_program("odp", "kernel")?, "::"),
+        (
+            build::test_program("dataplane", "dataplane")?,
+            "contract::open_vswitch::",
+        ),
     ])
 }
 

@@ -26,7 +26,7 @@ pub(crate) fn check(paths: &[PathBuf], since: &str) -> Result<()> {
     let workspace = Workspace::find()?;
     let paths = match paths {
         [] => changed(&workspace.root, since)?,
-        given => Result::from_iter(given.iter().map(|path| inside(&workspace.root, path)))?,
+        given => Result::from_iter(given.iter().map(|path| inside(&workspace, path)))?,
     };
     if paths.is_empty() {
         println!("no file differs from {since}; name paths, or an earlier commit by --since");
@@ -39,13 +39,10 @@ pub(crate) fn check(paths: &[PathBuf], since: &str) -> Result<()> {
         let selection = workspace.selection_of_tests(&plan.packages);
         stages.run("unit tests", || unit_tests::run_selected(&selection))?;
     }
-    stages.run("lint", || lint::changed(&workspace, !plan.packages.is_empty()))?;
+    stages.run("lint", || lint::changed(&workspace, plan.has_code))?;
     let filters = plan.filters();
     if !filters.is_empty() && !nix::unistd::geteuid().is_root() {
-        println!(
-            "skipped, since they need root: the scenarios {}",
-            filters.join(" ")
-        );
+        println!("skipped, since they need root: {} scenarios", filters.len());
     } else if !filters.is_empty() {
         scenarios(&mut stages, &plan, &filters)?;
     }
@@ -81,14 +78,20 @@ fn changed(root: &Path, since: &str) -> Result<Vec<PathBuf>> {
         since,
         "--",
     ])
-    .with_context(|| format!("git cannot compare with {since}; name the paths to check"))?;
+    .with_context(|| format!("git cannot compare with {since}"))?;
     let new = git(&["ls-files", "-z", "--others", "--exclude-standard"])?;
     let names = known.split_terminator('\0').chain(new.split_terminator('\0'));
     Ok(names.map(|name| root.join(name)).collect())
 }
 
-/// Returns the absolute form of a path of the workspace
-fn inside(root: &Path, path: &Path) -> Result<PathBuf> {
+/// Returns the absolute form of a path of the workspace, or the directory of the package with this name
+fn inside(workspace: &Workspace, path: &Path) -> Result<PathBuf> {
+    if !path.exists()
+        && let Ok(package) = workspace.package(&path.to_string_lossy())
+    {
+        return Ok(package.directory().to_owned());
+    }
+    let root = &workspace.root;
     let real = path
         .canonicalize()
         .with_context(|| format!("cannot check {}", path.display()))?;

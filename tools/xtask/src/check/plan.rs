@@ -18,11 +18,16 @@ const SHARED: [&str; 6] = [
     "rustfmt.toml",
 ];
 
+/// Packages whose builds or unit tests read files of the directory `packaging`
+const READ_PACKAGING: [&str; 2] = ["daemon", "kube-agent"];
+
 /// Work for a change
 #[derive(Debug)]
 pub(super) struct Plan<'a> {
     /// Packages whose unit tests run
     pub(super) packages: Vec<&'a Package>,
+    /// It has sources for rustfmt and clippy, which may be outside the packages, as the fuzz targets are
+    pub(super) has_code: bool,
     /// Subjects whose scenarios run
     subjects: Vec<&'static Subject>,
 }
@@ -38,7 +43,13 @@ impl<'a> Plan<'a> {
             names.any(|name| subject.packages.contains(&name))
         };
         let subjects = SUBJECTS.iter().filter(has_package).collect();
-        Self { packages, subjects }
+        let is_rust =
+            |path: &PathBuf| path.is_dir() || path.extension().is_some_and(|extension| extension == "rs");
+        Self {
+            has_code: !packages.is_empty() || paths.iter().any(is_rust),
+            packages,
+            subjects,
+        }
     }
 
     /// Returns the lab's filters for the scenarios
@@ -66,7 +77,8 @@ fn touches(root: &Path, path: &Path, package: &Package) -> bool {
         return false;
     }
     let is_shared = SHARED.iter().any(|name| path.starts_with(root.join(name)));
-    is_shared || path.starts_with(package.directory()) || package.directory().starts_with(path)
+    let is_read = path.starts_with(root.join("packaging")) && READ_PACKAGING.contains(&package.name.as_str());
+    is_shared || is_read || path.starts_with(package.directory()) || package.directory().starts_with(path)
 }
 
 #[cfg(test)]
@@ -99,6 +111,18 @@ mod tests {
             let plan = Plan::new(&workspace, &[workspace.root.join(path)]);
             assert_eq!(plan.to_string(), expected, "{path}");
         }
+    }
+
+    #[test]
+    fn files_outside_the_packages_are_checked_too() {
+        let workspace = Workspace::find().unwrap();
+        let plan = |path| Plan::new(&workspace, &[workspace.root.join(path)]);
+        assert!(plan("testing/fuzz/src/lib.rs").has_code);
+        assert!(!plan("docs/dns.md").has_code);
+        assert_eq!(
+            plan("packaging/grafana/weave.json").packages.len(),
+            READ_PACKAGING.len()
+        );
     }
 
     #[test]

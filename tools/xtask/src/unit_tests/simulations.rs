@@ -5,7 +5,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 
 use super::PROPERTY_SEED;
-use crate::build::{Package, Workspace};
+use crate::build::Workspace;
 use crate::command::{cargo, run};
 use crate::skips;
 
@@ -138,8 +138,8 @@ fn run_all(variables: &[(&str, String)], options: &[&str]) -> Result<()> {
 /// Returns the arguments of cargo that select [`LIBRARIES`]
 fn libraries() -> Result<Vec<String>> {
     let workspace = Workspace::find()?;
-    let is_listed = |package: &&Package| LIBRARIES.iter().any(|(name, _directory)| *name == package.name);
-    let packages = Vec::from_iter(workspace.packages.iter().filter(is_listed));
+    let packages = LIBRARIES.iter().map(|(name, _directory)| workspace.package(name));
+    let packages = packages.collect::<Result<Vec<_>>>()?;
     Ok([
         workspace.selection_of_packages(&packages),
         vec!["--lib".to_owned()],

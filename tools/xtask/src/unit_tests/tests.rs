@@ -3,9 +3,7 @@
 use std::fs;
 
 use super::simulations::{INTEGRATION_TESTS, LIBRARIES};
-use super::*;
 use crate::build::Workspace;
-use crate::command::output;
 
 /// Words with which a test does less in a quick run than in a full one
 const SHORTENED: [&str; 3] = ["for_each_seed", "sim::size", "#[ignore"];
@@ -92,13 +90,9 @@ fn has_full_run(path: &str) -> bool {
 
 /// Returns the paths of the Rust files whose text matches
 fn files_with(matches: impl Fn(&str) -> bool) -> Vec<String> {
-    let root = Workspace::find().unwrap().root;
-    let list = ["ls-files", "--cached", "--others", "--exclude-standard", "*.rs"];
-    let list = output(Command::new("git").current_dir(&root).args(list)).unwrap();
-    list.lines()
-        .filter(|path| !MECHANISM.iter().any(|own| path.starts_with(own)))
-        // Git still lists a deleted file.
-        .filter(|path| fs::read_to_string(root.join(path)).is_ok_and(|text| matches(&text)))
-        .map(str::to_owned)
-        .collect()
+    let workspace = Workspace::find().unwrap();
+    let mut paths = workspace.files().unwrap();
+    paths.retain(|path| path.ends_with(".rs") && !MECHANISM.iter().any(|own| path.starts_with(own)));
+    paths.retain(|path| matches(&fs::read_to_string(workspace.root.join(path)).unwrap()));
+    paths
 }
