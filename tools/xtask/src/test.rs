@@ -8,7 +8,7 @@ use anyhow::Result;
 use parts::Scope;
 
 use crate::build::{self, Workspace};
-use crate::command::{run_labeled, supervised};
+use crate::command::run_labeled;
 use crate::guest::UserMode;
 use crate::runs::{Backend, Runs, Selection, has_open_vswitch};
 use crate::setup::{ensure_root_for_hosts, setup};
@@ -42,7 +42,7 @@ pub(crate) fn quick(backends: &[Backend], lint: bool) -> Result<()> {
     });
     warn_beyond(BUDGET, begun, "the quick tests");
     if let Some(linter) = linter {
-        stages.attempt("static checks", || lint_when_idle(&linter));
+        stages.attempt("static checks", || labeled_lint(&linter));
     }
     stages.attempt("skipped unit tests", || {
         skips::unit_tests(&unit_tests::kernel_tests()?)
@@ -129,7 +129,7 @@ pub(crate) fn scenarios(stages: &mut Stages, runs: &Runs, selection: Selection<'
     stages.attempt("scenarios", || {
         threads::both(
             || runs.together(selection),
-            || linter.map_or(Ok(()), lint_when_idle),
+            || linter.map_or(Ok(()), labeled_lint),
         )
     });
     stages.attempt("scenarios with a cluster", || runs.clusters(selection));
@@ -141,9 +141,7 @@ pub(crate) fn kernel_tests(user_mode: UserMode) -> Result<()> {
     unit_tests::with_open_vswitch(&unit_tests::kernel_tests()?, user_mode)
 }
 
-/// Runs the static checks with the lowest priority, and so in the time in which scenarios wait
-fn lint_when_idle(linter: &Path) -> Result<()> {
-    let mut lint = Command::new(linter);
-    lint.args(["lint", "--quick"]);
-    run_labeled(&mut supervised(&lint, 19), "lint| ")
+/// Runs the static checks in a process of their own, so that each line of their output can get a label
+fn labeled_lint(linter: &Path) -> Result<()> {
+    run_labeled(Command::new(linter).args(["lint", "--quick"]), "lint| ")
 }

@@ -64,6 +64,5 @@ fn build(result: &Path) -> Result<()> {
         .arg(package.join(format!("usr/src/{name}.tar.xz")))
         .arg(OPTIONS);
     build.arg(apt.path("linux")).arg(result);
-    // The unit tests run beside it, and should end first.
-    run_labeled(&mut supervised(&build, 10), "kernel| ")
+    run_labeled(&mut supervised(&build, 0), "kernel| ")
 }
