@@ -113,7 +113,10 @@ impl Directory {
     }
 
     pub(super) fn unlock(&mut self) {
-        self.locked = None;
+        // Closing is not enough: a child process shares the lock from its fork until it executes its program.
+        if let Some(directory) = self.locked.take() {
+            let _was_not_locked = directory.unlock();
+        }
     }
 
     /// Creates an empty file, which [`Directory::complete`] gives its name
@@ -159,5 +162,20 @@ fn sync(directory: &Path) -> io::Result<()> {
     match File::open(directory)?.sync_all() {
         Err(error) if error.raw_os_error() == Some(libc::EINVAL) => Ok(()),
         synced => synced,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lock_ends_although_a_starting_child_has_its_descriptor() {
+        let place = tempfile::tempdir().unwrap();
+        let mut directory = Directory::new(place.path());
+        directory.lock().unwrap();
+        let _of_child = directory.locked.as_ref().unwrap().try_clone().unwrap();
+        directory.unlock();
+        Directory::new(place.path()).lock().unwrap();
     }
 }

@@ -185,8 +185,13 @@ impl StateFile {
 
     /// Closes the file and releases the lock
     pub(super) fn close(&mut self) {
-        if self.open.take().is_some_and(|open| open.left_as.is_none()) {
-            self.directory.discard();
+        if let Some(open) = self.open.take() {
+            // redb writes when it closes, and needs the lock until then.
+            drop(open.database);
+            let _was_not_locked = open.file.unlock();
+            if open.left_as.is_none() {
+                self.directory.discard();
+            }
         }
         self.directory.unlock();
     }
