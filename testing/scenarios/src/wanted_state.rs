@@ -81,12 +81,13 @@ fn act(lab: &mut Lab) -> Result<()> {
     })?;
     owned.namespace().ip(&["route", "flush", WIDER_RANGE])?;
 
-    for (damage, kind) in IN_A_CONTAINER {
-        is_undone(&host, web.namespace(), &format!("{STATE}; {RULES}"), damage, kind)?;
-    }
-    for (damage, kind) in ON_THE_HOST {
-        is_undone(&host, host.namespace(), STATE, damage, kind)?;
-    }
+    are_undone(
+        &host,
+        web.namespace(),
+        &format!("{STATE}; {RULES}"),
+        &IN_A_CONTAINER,
+    )?;
+    are_undone(&host, host.namespace(), STATE, &ON_THE_HOST)?;
     ensure!(
         resolves(&web)?,
         "the restored rules do not lead to the name server"
@@ -171,11 +172,24 @@ fn resolves(container: &Container) -> Result<bool> {
     Ok(answer.stdout.contains("10.32."))
 }
 
-/// Runs a script, and waits until `state` prints what it has printed before, and a repair is counted
-fn is_undone(host: &Host, namespace: &Namespace, state: &str, damage: &str, kind: RepairKind) -> Result<()> {
+/// Causes each damage in turn, and waits until `state` prints what it has printed before the first
+fn are_undone(host: &Host, namespace: &Namespace, state: &str, damages: &[(&str, RepairKind)]) -> Result<()> {
+    // Read only once: right after a repair, weaved may still be writing, and a route can be absent for a moment.
+    let wanted = namespace.output(&["sh", "-c", state])?;
+    let mut damages = damages.iter();
+    damages.try_for_each(|&damage| is_undone(host, namespace, state, &wanted, damage))
+}
+
+/// Runs a script, and waits until `state` prints the wanted text, and a repair is counted
+fn is_undone(
+    host: &Host,
+    namespace: &Namespace,
+    state: &str,
+    wanted: &str,
+    (damage, kind): (&str, RepairKind),
+) -> Result<()> {
     let read = || namespace.output(&["sh", "-c", state]);
     let repairs = || anyhow::Ok(host.status()?.repairs.get(&kind).copied());
-    let wanted = read()?;
     let earlier_repairs = repairs()?;
     sh(namespace, damage)?;
     let ((), took) = wait_for(&format!("{damage} is undone"), PATIENCE, || {
@@ -237,10 +251,12 @@ fn pod_gives_its_address_away(lab: &mut Lab, host: &Host) -> Result<()> {
         inside,
         "ip address flush dev eth0 scope global; ip -6 route flush root fd00::/8",
     )?;
-    is_undone(host, inside, STATE, "ip link set eth0 mtu 9000", RepairKind::Port)?;
-    for damage in ["ip link set eth0 down", "ip link delete eth0"] {
-        is_undone(host, inside, STATE, damage, RepairKind::ContainerInterface)?;
-    }
+    let damages = [
+        ("ip link set eth0 mtu 9000", RepairKind::Port),
+        ("ip link set eth0 down", RepairKind::ContainerInterface),
+        ("ip link delete eth0", RepairKind::ContainerInterface),
+    ];
+    are_undone(host, inside, STATE, &damages)?;
     host.restart_with(&["--mtu", "1300"])?;
     wait_until("the pod has the new MTU", PATIENCE, || {
         Ok(inside.ip(&["link"])?.contains("mtu 1300"))
