@@ -244,11 +244,22 @@ fn without_programs(mut words: impl Iterator<Item = String>) -> Vec<String> {
 }
 
 /// Builds weave-bench from the dependencies of the tests; its own code generates load and takes times, so it is
-/// optimized
+/// optimized, and so are the protocols with which it plays hosts
 fn build_driver(workspace: &Workspace) -> Result<PathBuf> {
     let settings = ["opt-level=2", "overflow-checks=false"];
     let settings = settings.map(|setting| format!("--config=profile.dev.package.benches.{setting}"));
-    run(build::programs(&["--bin", BENCH]).args(settings))?;
+    let protocols = [
+        "dns",
+        "gossip",
+        "ipam",
+        "model",
+        "openvswitch-sys",
+        "overlay",
+        "path",
+        "replica",
+    ];
+    let protocols = protocols.map(|name| format!("--config=profile.dev.package.{name}.opt-level=2"));
+    run(build::programs(&["--bin", BENCH]).args(settings).args(protocols))?;
     Ok(workspace.program(BENCH))
 }
 
