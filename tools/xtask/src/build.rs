@@ -100,7 +100,7 @@ impl Workspace {
         arguments
     }
 
-    /// Returns the relative paths of all files that git does not ignore, as they are now: with new ones, without deleted
+    /// Returns the relative paths of the files that git does not ignore, with new ones and without deleted ones
     pub(crate) fn files(&self) -> Result<Vec<String>> {
         let mut git = Command::new("git");
         git.args(["ls-files", "-z", "--cached", "--others", "--exclude-standard"]);
