@@ -271,14 +271,14 @@ fn fragments_pass(near: &Site, far: &Site) -> Result<()> {
         bytes: pattern(3020),
     };
     let failures = || near.host.sh("nstat --ignore --noupdate --zeros IpFragFails");
-    let before = failures()?;
-    request.by_udp(&Vec::from_iter(3000..3020))?;
-    ensure!(
-        failures()? == before,
-        "the host has dropped datagrams: {}",
-        failures()?
-    );
-    Ok(())
+    // The counter also has the probes by which weaved searches the MTU of a new path. A host that drops fragments does
+    // so in each round, since every datagram that passes lowers its MTU again.
+    wait_until("the host drops none of 20 datagrams", PATIENCE, || {
+        let before = failures()?;
+        request.by_udp(&Vec::from_iter(3000..3020))?;
+        Ok(failures()? == before)
+    })
+    .map(drop)
 }
 
 /// Sends a long request as the client of a NodePort does
