@@ -44,7 +44,8 @@ fn stale_neighbor([from, to]: &[Site; 2]) -> Result<()> {
 
 fn interface_gone([from, to]: &[Site; 2]) -> Result<()> {
     let port_down = "ip link set $(ip -o link | grep -o 'vethwepl[^@]*') down";
-    let (sender, receiver) = (from.container.namespace(), to.container.namespace());
+    let sender = from.container.namespace();
+    let receiver = to.container.namespace();
     for (host, namespace, fault, text) in [
         (
             &from.host,
