@@ -38,6 +38,9 @@ const GIVEN: &str = "given";
 const ISOLATED: &str = "isolated";
 const MACS: &str = "macs";
 
+/// The set of the ports that have chains
+const GUARDED: &str = "guarded";
+
 /// The chain for frames that are meant for another station
 const FLOODED: &str = "flooded";
 
@@ -103,6 +106,7 @@ pub(super) fn table(rulebook: &Rulebook, closes: bool, forged: &Counter, parts: 
             .sets
             .insert(side.to_owned(), Set::device_jumps([].into_iter()));
     }
+    table.sets.insert(GUARDED.to_owned(), Set::devices(&[]));
     let has_usual_names = plan.guards.keys().all(|name| name.starts_with(HOST_END_PREFIX));
     let sent = (INPUT_DEVICE, "from");
     let received = (OUTPUT_DEVICE, "to");
@@ -113,9 +117,15 @@ pub(super) fn table(rulebook: &Rulebook, closes: bool, forged: &Counter, parts: 
         (Hook::Postrouting, received),
     ] {
         let spare_others = has_usual_names.then(|| vec![device.does_not_start_with(HOST_END_PREFIX), ACCEPT]);
-        // An interface that is being attached has no guard yet.
-        let close_unknown = vec![device.starts_with(HOST_END_PREFIX), goto(FLOODED)];
-        let rules = vec![vec![device.selects_chain(map)], close_unknown];
+        let is_container = || device.starts_with(HOST_END_PREFIX);
+        let rules = vec![
+            vec![device.selects_chain(map)],
+            // An interface that is being attached has no guard yet. The map cannot tell: when a table is replaced, the
+            // kernel empties its maps before it unhooks its chains. It leaves sets alone.
+            vec![is_container(), device.is_not_in(GUARDED), goto(FLOODED)],
+            // The guard may have come since the first rule.
+            vec![is_container(), device.selects_chain(map)],
+        ];
         table = table.with_paired_chain(
             hook,
             PRIORITY,
@@ -278,6 +288,7 @@ struct Port<'a> {
 
 impl Port<'_> {
     fn add_to(&self, table: &mut Table) {
+        table.sets.insert(GUARDED.to_owned(), Set::device(self.device));
         for (side, rules) in SIDES.into_iter().zip([self.sent(), self.received()]) {
             let rules = self.always.clone().map_or(rules, |verdict| vec![vec![verdict]]);
             let chain = format!("{side}-{}", self.device);

@@ -327,6 +327,11 @@ impl Set {
         Self::new(Key::Device, SetKind::Values, devices.iter().map(Element::of))
     }
 
+    /// Returns a set with the name of one device
+    pub(crate) fn device(name: &str) -> Self {
+        Self::new(Key::Device, SetKind::Values, [Element::Key(device_bytes(name))])
+    }
+
     /// Returns a set in which each name of a device is paired with itself
     pub(crate) fn device_pairs(devices: &[IfName]) -> Self {
         Self::pairs(Key::Device, devices.iter())

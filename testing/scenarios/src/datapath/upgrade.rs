@@ -19,7 +19,7 @@ use crate::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "upgrade-of-flows",
-    "the upgrade from the last release and the way back, under traffic with a policy, lose no packet and open nothing",
+    "the upgrade from the last release and the way back keep the traffic under a policy, and open nothing",
     |lab| there_and_back(lab, Version::Previous),
 )
 .on(Kernel::Any);
@@ -71,10 +71,21 @@ fn there_and_back(lab: &mut Lab, released: Version) -> Result<()> {
     wait_until("the forbidden datagrams are dropped", PATIENCE, is_denied)?;
 
     for version in [Version::This, released] {
+        let is_bridge = !lab::backend::is_openvswitch();
+        // On a bridge, the tables of these releases drop packets for some microseconds while they are replaced. Only a
+        // flood can show that those of this version do not.
+        let shortest = match is_bridge && version == Version::Previous {
+            true => Duration::ZERO,
+            false => INTERVAL,
+        };
         let mut pings = Vec::new();
-        for address in [nodes.far.address, nodes.far.service, nodes.near.address] {
+        for (address, interval) in [
+            (nodes.far.address, shortest),
+            (nodes.far.service, INTERVAL),
+            (nodes.near.address, INTERVAL),
+        ] {
             let ping = Ping::to(address)
-                .every(INTERVAL)
+                .every(interval)
                 .start(nodes.client.namespace())?;
             ping.wait_answers(20, PATIENCE)?;
             pings.push(ping);
@@ -86,8 +97,7 @@ fn there_and_back(lab: &mut Lab, released: Version) -> Result<()> {
             ping.wait_answers(20, PATIENCE)?;
             let result = ping.finish()?;
             println!("{version}: {} of {} pings are lost", result.lost(), result.sent);
-            if version == Version::This && released == RECEIVER_FIRST && !lab::backend::is_openvswitch() {
-                // The packet filter of that release drops a packet that is inside it while it is replaced.
+            if version == Version::This && is_bridge {
                 ensure!(
                     result.lost() <= 1 && result.duplicates == 0,
                     "on the way from {released}: {result:?}"
