@@ -394,11 +394,13 @@ impl Driver {
             },
         };
         let (weaved, cache) = (self.weaved.clone(), Arc::clone(&self.cache));
+        let docker = self.docker.clone();
         let pending = self.pending_joins.add(
             &interface_to_complete.endpoint,
             &interface_to_complete.request.netns,
         );
-        let work = async move { complete(&weaved, &cache, interface_to_complete, names, pending).await };
+        let work =
+            async move { complete(&weaved, &docker, &cache, interface_to_complete, names, pending).await };
         self.spawn(work);
         let rest_of_subnet = endpoint.narrowed.iter().flatten();
         let mut static_routes = Vec::from_iter(rest_of_subnet.map(|part| Route::connected(part.to_string())));

@@ -6,11 +6,14 @@ use std::time::Duration;
 
 use api::{JoinRequest, routes};
 use api_client::Client;
+use hyper::Method;
+use model::ContainerId;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::hosts::prefer;
 use super::pending_joins::PendingJoin;
 use super::poll_interval::{SLOW_START, poll_interval};
+use crate::dockerd::Dockerd;
 use crate::endpoint_cache::EndpointCache;
 use crate::weaved::user_message;
 
@@ -33,12 +36,14 @@ pub(super) struct MovedInterface {
 /// Waits until the interface is in the container, and requests the remaining setup from weaved; `names` is a part of it
 pub(super) async fn complete(
     weaved: &Client,
+    docker: &Dockerd,
     cache: &EndpointCache,
     mut interface: MovedInterface,
     names: Option<impl Future<Output = ()>>,
     pending: PendingJoin,
 ) {
     let hosts = interface.hosts.take();
+    let container = interface.request.container.clone();
     let names = async {
         if let Some(names) = names {
             names.await;
@@ -49,12 +54,20 @@ pub(super) async fn complete(
         tokio::join!(names, join_network(weaved, cache, interface, &pending));
         drop(pending);
     };
-    tokio::join!(update_hosts(hosts), network);
+    tokio::join!(update_hosts(docker, &container, hosts), network);
 }
 
-async fn update_hosts(hosts: Option<(PathBuf, IpAddr)>) {
+async fn update_hosts(docker: &Dockerd, container: &ContainerId, hosts: Option<(PathBuf, IpAddr)>) {
+    let start = async {
+        // A newer Docker writes the file only once.
+        if !docker.joins_existing_namespaces() {
+            // Docker answers no inspection of a container while it starts it.
+            let path = format!("/containers/{container}/json");
+            let _any_answer = docker.open(Method::GET, &path, None).await;
+        }
+    };
     if let Some((hosts, address)) = hosts
-        && let Err(error) = prefer(&hosts, address).await
+        && let Err(error) = prefer(&hosts, address, start).await
     {
         log::info!("cannot update {}: {error}", hosts.display());
     }

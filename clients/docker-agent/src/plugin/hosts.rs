@@ -7,8 +7,10 @@
 use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
+use std::pin::pin;
 
-use tokio::time::{Instant, sleep};
+use tokio::io::AsyncWriteExt as _;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::poll_interval::{SLOW_START, poll_interval};
 
@@ -19,26 +21,47 @@ pub(crate) fn path(docker_root: &Path, container: &str) -> Option<PathBuf> {
     is_id.then(|| docker_root.join("containers").join(container).join("hosts"))
 }
 
-/// Moves the line with this address to the first place, after Docker has written it
-pub(super) async fn prefer(path: &Path, address: IpAddr) -> io::Result<()> {
+/// Keeps the line with this address in the first place until `start` has ended and Docker has written the line
+///
+/// Docker 26 and 27 write the whole file again when the namespace exists, and once more just before the process runs.
+pub(super) async fn prefer(path: &Path, address: IpAddr, start: impl Future<Output = ()>) -> io::Result<()> {
+    let mut start = pin!(timeout(SLOW_START, start));
+    let mut last_move = Instant::now();
+    while timeout(poll_interval(last_move.elapsed()), &mut start)
+        .await
+        .is_err()
+    {
+        // The line is missing while Docker writes the file.
+        if move_line(path, address).await.is_ok_and(|has_moved| has_moved) {
+            last_move = Instant::now();
+        }
+    }
     let started = Instant::now();
     loop {
-        let text = tokio::fs::read_to_string(path).await;
-        if let Ok(text) = &text
-            && let Some(preferred) = preferred(text, address)
-        {
-            return match preferred == *text {
-                true => Ok(()),
-                // Write in place: the file is mounted into the container.
-                false => tokio::fs::write(path, preferred).await,
-            };
+        match move_line(path, address).await {
+            Ok(_has_moved) => return Ok(()),
+            Err(error) if started.elapsed() >= SLOW_START => return Err(error),
+            Err(_not_yet) => sleep(poll_interval(started.elapsed())).await,
         }
-        if started.elapsed() >= SLOW_START {
-            let missing = || io::Error::other(format!("Docker has not written {address} to the file"));
-            return Err(text.err().unwrap_or_else(missing));
-        }
-        sleep(poll_interval(started.elapsed())).await;
     }
+}
+
+/// Moves the line with this address to the first place; returns false if it is there already
+async fn move_line(path: &Path, address: IpAddr) -> io::Result<bool> {
+    let text = tokio::fs::read_to_string(path).await?;
+    let missing = || io::Error::other(format!("Docker has not written {address} to the file"));
+    let preferred = preferred(&text, address).ok_or_else(missing)?;
+    if preferred == text {
+        return Ok(false);
+    }
+    // In place, since the file is mounted into the container; never empty, since its process may be reading it.
+    let mut file = tokio::fs::File::options().write(true).open(path).await?;
+    file.write_all(preferred.as_bytes()).await?;
+    file.flush().await?;
+    if preferred.len() < text.len() {
+        file.set_len(preferred.len() as u64).await?;
+    }
+    Ok(true)
 }
 
 /// Returns the text with the address's line before other lines with the same name; nothing if the line is missing
@@ -91,9 +114,30 @@ mod tests {
         let path = directory.path().join("hosts");
         let (file, text) = (path.clone(), WRITTEN);
         let docker = async move { std::fs::write(file, text) };
-        let (done, written) = tokio::join!(prefer(&path, [10, 32, 0, 1].into()), docker);
+        let (done, written) = tokio::join!(prefer(&path, [10, 32, 0, 1].into(), async {}), docker);
         written.unwrap();
         done.unwrap();
+        assert_eq!(std::fs::read_to_string(&path).unwrap(), WANTED);
+    }
+
+    #[tokio::test]
+    async fn moves_the_line_again_until_the_start_has_ended() {
+        let directory = tempdir().unwrap();
+        let path = directory.path().join("hosts");
+        let start = async {
+            for text in [
+                WRITTEN.to_owned(),
+                WRITTEN.replace("10.32.0.1", "::ffff:10.32.0.1"),
+            ] {
+                std::fs::write(&path, text).unwrap();
+                while std::fs::read_to_string(&path).unwrap() != WANTED {
+                    sleep(poll_interval(std::time::Duration::ZERO)).await;
+                }
+            }
+            std::fs::write(&path, WRITTEN).unwrap();
+        };
+        let preferring = prefer(&path, [10, 32, 0, 1].into(), start);
+        timeout(SLOW_START / 2, preferring).await.unwrap().unwrap();
         assert_eq!(std::fs::read_to_string(&path).unwrap(), WANTED);
     }
 

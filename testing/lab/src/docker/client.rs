@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::Value;
 
 use crate::command::{Background, Finished, run};
@@ -28,6 +28,16 @@ impl Client {
             host: host.clone(),
             program: host.docker().own_client().unwrap_or_else(|| "docker".into()),
             socket,
+        }
+    }
+
+    /// Returns the major and minor version of dockerd
+    pub fn server_version(&self) -> Result<(u32, u32)> {
+        let version = self.output(&["version", "--format={{.Server.Version}}"])?;
+        let mut numbers = version.trim().split('.').map(str::parse);
+        match (numbers.next(), numbers.next()) {
+            (Some(Ok(major)), Some(Ok(minor))) => Ok((major, minor)),
+            _other => bail!("Docker has the version {version}"),
         }
     }
 

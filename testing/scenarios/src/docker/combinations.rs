@@ -1,11 +1,11 @@
 //! All combinations of users, entrypoints, commands and networks.
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use lab::docker::{Client, IMAGE};
 use lab::topology::Lab;
 use nix::sys::signal::Signal;
 
-use super::one_host;
+use super::{is_own_address, one_host};
 use crate::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
@@ -111,16 +111,6 @@ fn networks(client: &Client) -> Result<()> {
         client.remove(&["n1"])?;
     }
     Ok(())
-}
-
-/// Returns true if the host name resolves to the address on the network, for the user of the image
-fn is_own_address(client: &Client, image: &str) -> Result<bool> {
-    let line = "hostname -i; ip -o -4 address show dev ethwe0";
-    let told = client.output(&["run", "--rm", "--name=h1", image, "sh", "-c", line])?;
-    let (first, interface) = told.split_once('\n').context("incomplete output")?;
-    let first = first.split_whitespace().next().context("no address")?;
-    ensure!(interface.contains("inet "), "there is no address: {told}");
-    Ok(interface.contains(&format!(" {first}/")))
 }
 
 /// Returns true if it ever resolves to another address: newer versions of Docker write their networks in any order

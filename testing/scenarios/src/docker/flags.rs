@@ -5,7 +5,7 @@ use lab::docker::{Client, Docker, IMAGE};
 use lab::topology::Lab;
 use nix::sys::signal::Signal;
 
-use super::{AT_ONCE, one_host, wait_name};
+use super::{AT_ONCE, is_own_address, one_host, wait_name};
 use crate::scenario::{Scenario, Timed};
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
@@ -48,14 +48,9 @@ fn plain(docker: &Docker, client: &Client) -> Result<()> {
     client.sleeper("a1", &[])?;
     let own = client.exec("a1", &["hostname", "-f"])?;
     ensure!(own.trim() == "a1.weave.local", "the host name is {own}");
-    // Read by the first process that runs in it.
-    let line = "hostname -i; ip -o -4 address show dev ethwe0";
-    let told = client.output(&["run", "--rm", "--name=a3", IMAGE, "sh", "-c", line])?;
-    let (first, interface) = told.split_once('\n').context("incomplete output")?;
-    let first = first.split_whitespace().next().unwrap_or_default();
     ensure!(
-        interface.contains(&format!(" {first}/")),
-        "the host's name is {told}"
+        is_own_address(client, IMAGE)?,
+        "hostname -i is not the address on the network"
     );
     client.sleeper(
         "a2",

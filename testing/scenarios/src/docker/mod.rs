@@ -58,9 +58,9 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use lab::command::Finished;
-use lab::docker::{Docker, Release};
+use lab::docker::{Client, Docker, Release};
 use lab::judge::dig;
 use lab::topology::{Host, Lab};
 use lab::wait::{Look, PATIENCE, promised, wait_for};
@@ -104,6 +104,20 @@ fn known(docker1: &Docker, docker2: &Docker, name: &str, addresses: &[Ipv4Addr])
 fn address_on(docker: &Docker, container: &str, network: &str) -> Result<Ipv4Addr> {
     let told = &docker.direct().inspect(container)?["NetworkSettings"]["Networks"][network]["IPAddress"];
     Ok(told.as_str().unwrap_or_default().parse()?)
+}
+
+/// Returns true if the first process of a container resolves its host name to the address on the network
+fn is_own_address(client: &Client, image: &str) -> Result<bool> {
+    let mut line = "hostname -i; ip -o -4 address show dev ethwe0".to_owned();
+    // These versions write /etc/hosts again just before the process runs, and do not wait for weave-docker's change.
+    if matches!(client.server_version()?, (26 | 27, _)) {
+        line = format!("sleep {}; {line}", AT_ONCE.as_secs());
+    }
+    let told = client.output(&["run", "--rm", "--name=h1", image, "sh", "-c", &line])?;
+    let (first, interface) = told.split_once('\n').context("incomplete output")?;
+    let first = first.split_whitespace().next().context("no address")?;
+    ensure!(interface.contains("inet "), "there is no address: {told}");
+    Ok(interface.contains(&format!(" {first}/")))
 }
 
 /// Runs a script in which `docker` has Compose, and `weavectl` is that of the host
