@@ -36,6 +36,9 @@ const LAN: &str = "192.168.102.0/24";
 const EGRESS: &str = "192.168.102.100";
 const SELECTED: &str = "--label=app=billing";
 
+/// The first version of Docker that starts a process only after its container has the advertised routes
+const WAITS_FOR_ROUTES: (u32, u32) = (28, 5);
+
 /// The names of the selected containers of Docker, by their way to the network
 const CONTAINERS: [&str; 3] = ["proxy", "both", "driver"];
 
@@ -127,20 +130,25 @@ fn act(lab: &mut Lab, wire: Wire) -> Result<()> {
     Ok(())
 }
 
-/// Starts [`CONTAINERS`], each of which calls nginx at once, after one without the label was refused
+/// Starts [`CONTAINERS`], each of which calls nginx as early as it may, after one without the label was refused
 fn start_containers(docker: &Docker, nginx: Ipv4Addr) -> Result<()> {
     let ways = [
         (docker.proxied(), "--network=bridge"),
         (docker.proxied(), "--network=weave"),
         (docker.direct(), "--network=weave"),
     ];
+    // An older Docker does not wait for the routes, so the container does, as docs/routing.md advises.
+    let wait = match docker.direct().server_version()? < WAITS_FOR_ROUTES {
+        true => format!("until ip route get {nginx} | grep -q ethwe; do sleep 0.1; done; "),
+        false => String::new(),
+    };
     for (name, (client, network)) in CONTAINERS.into_iter().zip(ways) {
         let refusal = client
             .run(&["run", "--rm", network, IMAGE, "sh", "-c", &fetch(nginx, "other")])?
             .refused()?;
         ensure!(refusal.contains("403"), "{name}: {refusal}");
         let first_call = fetch(nginx, &format!("billing-first-{name}"));
-        let script = format!("{first_call}; exec sleep 1000000");
+        let script = format!("{wait}{first_call}; exec sleep 1000000");
         client.output(&[
             "run", "--detach", "--name", name, network, SELECTED, IMAGE, "sh", "-c", &script,
         ])?;
