@@ -9,7 +9,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use api::StoreState;
+use api::{AcceleratorState, StoreState};
 use lab::docker::{Client, Docker, IMAGE};
 use lab::fault::disk::SmallDisk;
 use lab::fault::{Traffic, cut};
@@ -117,6 +117,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     while soak.started < WARM_UP {
         soak.start_on_each_host()?;
     }
+    soak.load_accelerators()?;
     soak.end_all()?;
     let before = hosts.iter().map(Usage::of).collect::<Result<Vec<_>>>()?;
 
@@ -136,6 +137,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     }
     println!("{} containers; {:?}", soak.started, soak.done);
     soak.judge()?;
+    soak.load_accelerators()?;
     soak.end_all()?;
 
     for (host, before) in hosts.iter().zip(&before) {
@@ -369,6 +371,22 @@ impl Soak {
                     Ok(docker.direct().ping(from, name).is_ok())
                 })?;
             }
+        }
+        Ok(())
+    }
+
+    /// Sends traffic until each weaved has loaded its accelerator, so that both measurements include its descriptors
+    fn load_accelerators(&self) -> Result<()> {
+        for (at, docker) in self.dockers.iter().enumerate() {
+            let from = self.live.iter().find(|(_, host)| **host == at);
+            let (from, _) = from.context("a host has no container")?;
+            let to = self.live.iter().find(|(_, host)| **host != at);
+            let (to, _) = to.context("the other hosts have no container")?;
+            wait_until("the accelerator is loaded", PATIENCE, || {
+                docker.direct().exec(from, &["ping", "-q", "-A", "-c100", to])?;
+                let accelerator = docker.host().status()?.accelerator.unwrap_or_default();
+                Ok(accelerator.state != AcceleratorState::On || accelerator.ports > 0)
+            })?;
         }
         Ok(())
     }
