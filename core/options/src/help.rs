@@ -46,6 +46,7 @@ const SUBJECTS: &[(&str, &[&str])] = &[
             "vxlan-csum",
             "accelerator",
             "accelerator-leases",
+            "accelerator-nics",
             "sleeve-threads",
             "steering",
         ],

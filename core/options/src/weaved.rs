@@ -160,6 +160,9 @@ pub struct WeavedOptions {
     /// Time for which the accelerator repeats a verdict of the host
     #[arg(long, value_name = "LENGTH", value_enum, default_value_t = Leases::Long)]
     pub accelerator_leases: Leases,
+    /// Programs of the accelerator on the NICs, which before Linux 6.6 need the qdisc clsact there
+    #[arg(long, value_name = "STATE", value_enum, default_value_t = OnOff::On)]
+    pub accelerator_nics: OnOff,
     /// Number of sleeve send threads, and of receive threads, 1 to 64 [default: half the number of CPUs, 4 at most]
     #[arg(long, value_name = "COUNT", value_parser = from_to(1, 64))]
     pub sleeve_threads: Option<u16>,

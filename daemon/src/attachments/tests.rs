@@ -423,6 +423,7 @@ impl Host {
             csum: true,
             accelerator: true,
             short_leases: false,
+            accelerates_cards: true,
             overlay_mtu: 1400,
             returns_replies: false,
             has_ipv6: false,

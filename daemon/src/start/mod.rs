@@ -387,6 +387,7 @@ fn datapath_config(options: &WeavedOptions, resources: &Resources, config: &Cont
         csum: options.vxlan_csum == OnOff::On,
         accelerator: options.accelerator == OnOff::On,
         short_leases: options.accelerator_leases == Leases::Short,
+        accelerates_cards: options.accelerator_nics == OnOff::On,
         overlay_mtu: config.overlay_mtu,
         returns_replies: options.kubernetes,
         has_ipv6: options.ipv6_prefix != Ipv6Choice::Off,

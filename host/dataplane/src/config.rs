@@ -37,6 +37,8 @@ pub struct DatapathConfig {
     pub accelerator: bool,
     /// Only busy ones may, and their leases last 10 ms
     pub short_leases: bool,
+    /// The accelerator may put programs on the network cards
+    pub accelerates_cards: bool,
     /// MTU of containers
     pub overlay_mtu: u16,
     /// The switch reverts the host's translations in replies; on a bridge, br_netfilter does it

@@ -271,6 +271,8 @@ const DATAPATH: &[Scenario] = &[
     kernel_path::accelerator::LOAD,
     kernel_path::accelerator::SHORT_LEASES,
     kernel_path::accelerator::ENDINGS,
+    kernel_path::accelerator::LIVES,
+    kernel_path::accelerator::CARDS,
     kernel_path::accelerator::HASHES,
     kernel_path::accelerator::IPSEC,
     crate::policies::agreement::SAMPLE,

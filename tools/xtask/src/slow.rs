@@ -132,7 +132,7 @@ fn further_steps(part: Part, stages: &mut Stages, runs: &Runs, backends: &[Backe
         Part::OldestKernel => on_kernel_of(KernelOf::Bullseye, &DATAPATH),
         Part::Unstable => on_kernel_of(KernelOf::Newest, &[&DATAPATH[..], &["big-tcp"]].concat()),
         Part::StockKernels => {
-            on_kernel_of(KernelOf::Bookworm, &["kernel-path"]);
+            on_kernel_of(KernelOf::Bookworm, &["kernel-path", "bpf-pools", "bpf-on-cards"]);
             on_kernel_of(KernelOf::Trixie, &["kernel-path", "bpf-on-virtio"]);
         }
         Part::Simulations => {

@@ -22,8 +22,8 @@ pub(super) struct Activity {
 enum Device {
     /// With its counter at the start of the window
     Quiet(u64),
-    /// For as long as it exists
-    Active,
+    /// For as long as it exists; with its last two counters
+    Active([u64; 2]),
 }
 
 impl Activity {
@@ -40,20 +40,27 @@ impl Activity {
             let new = || (name.to_owned(), Device::Quiet(if is_first { frames } else { 0 }));
             let (name, device) = before.remove_entry(name).unwrap_or_else(new);
             let device = match device {
-                Device::Quiet(start) if frames.saturating_sub(start) >= ACTIVE_FRAMES => Device::Active,
+                Device::Quiet(start) if frames.saturating_sub(start) >= ACTIVE_FRAMES => {
+                    Device::Active([start, frames])
+                }
+                Device::Active([_older, last]) => Device::Active([last, frames]),
                 Device::Quiet(_) if is_new_window => Device::Quiet(frames),
-                Device::Quiet(_) | Device::Active => device,
+                Device::Quiet(_) => device,
             };
             self.devices.insert(name, device);
         }
     }
 
     pub(super) fn activate(&mut self, name: &str) {
-        self.devices.insert(name.to_owned(), Device::Active);
+        self.devices.insert(name.to_owned(), Device::Active([0; 2]));
     }
 
     pub(super) fn is_active(&self, name: &str) -> bool {
-        self.devices.get(name) == Some(&Device::Active)
+        matches!(self.devices.get(name), Some(Device::Active(_)))
+    }
+
+    pub(super) fn is_busy(&self, name: &str) -> bool {
+        matches!(self.devices.get(name), Some(Device::Active([older, last])) if older != last)
     }
 }
 

@@ -9,7 +9,7 @@ use link::accelerator::{Hop, Report, Reports};
 
 use super::flows::Nominee;
 use super::limits::Limit;
-use super::{Running, every, lock};
+use super::{Running, lock};
 use crate::bridge::peer_of_device;
 
 /// Shortest and longest pause after a batch of reports
@@ -18,11 +18,11 @@ const MAX_PAUSE: Duration = Duration::from_millis(100);
 
 /// Time without a judged packet after which a flow or a hop is removed; longer than any lease
 const IDLE_TIME: Duration = Duration::from_secs(25);
-const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(super) async fn run(running: &Arc<Running>, mut reports: Reports) -> anyhow::Result<Infallible> {
-    let mut sweeps = every(SWEEP_INTERVAL);
+    let mut swept_at = Instant::now();
     loop {
+        let next_sweep = swept_at + *lock(&running.sweep_interval);
         let done = tokio::select! {
             batch = reports.next() => {
                 let begun = Instant::now();
@@ -31,7 +31,10 @@ pub(super) async fn run(running: &Arc<Running>, mut reports: Reports) -> anyhow:
                 tokio::time::sleep((4 * begun.elapsed()).clamp(MIN_PAUSE, MAX_PAUSE)).await;
                 done
             }
-            _now = sweeps.tick() => sweep(running).await,
+            () = tokio::time::sleep_until(next_sweep.into()) => {
+                swept_at = Instant::now();
+                sweep(running).await
+            }
         };
         if let Err(error) = done {
             log::debug!("accelerator: {error:#}");
@@ -60,7 +63,7 @@ async fn answer(running: &Arc<Running>, reports: Vec<Report>) -> anyhow::Result<
     // These come first, since the programs repeat only the other reports.
     if !gaps.is_empty() {
         running
-            .with_flows(move |flows| flows.correct_timeouts(&gaps))
+            .with_flows(move |flows| flows.tails.correct_reported(&gaps))
             .await?;
     }
     for hop in hops {

@@ -5,13 +5,15 @@ use std::io;
 use std::sync::Arc;
 use std::time::Instant;
 
-use link::accelerator::{Programs, Role};
-use link::{AcceleratedPort, LinkKind, LinkState, Links, NetlinkError};
+use link::accelerator::{Company, Programs, Role};
+use link::{AcceleratedPort, Feature, LinkKind, LinkState, Links, NetlinkError};
 use model::IfName;
 use tokio::task::spawn_blocking;
 
 use super::READ_INTERVAL;
 use super::activity::Activity;
+use super::limits::Limit;
+use super::tails::Tails;
 use crate::config::Context;
 use crate::kernel_traffic::DeviceCounters;
 
@@ -37,8 +39,10 @@ pub(super) struct Device {
 /// A card belongs to the host, so its programs end with weaved. Those of the network's own devices stay.
 #[derive(Debug)]
 pub(super) struct Installer {
-    pub(super) programs: Programs,
+    programs: Programs,
+    switch: IfName,
     links: BTreeMap<u32, AcceleratedPort>,
+    is_stopped: bool,
 }
 
 impl Selection {
@@ -54,6 +58,11 @@ impl Selection {
             activity,
             next_reading: Instant::now(),
         }
+    }
+
+    /// Returns true if a device has carried a frame between the last two readings
+    pub(super) fn is_busy(&self, device: &Device) -> bool {
+        self.activity.is_busy(device.name.as_str())
     }
 
     /// Returns the devices in their order; none without an active port
@@ -82,7 +91,7 @@ impl Selection {
         if !chosen.iter().any(|device| device.role == Role::Port) {
             return Ok(Vec::new());
         }
-        if chosen.iter().any(|device| device.role == Role::Tunnel) {
+        if config.accelerates_cards && chosen.iter().any(|device| device.role == Role::Tunnel) {
             let mut cards = links.outward(&[config.name.clone(), config.tap.clone()]).await?;
             // The packet filter would see the device of a VRF in place of its cards.
             cards.retain(|card| card.master.is_none());
@@ -114,38 +123,71 @@ impl Device {
         matches!(self.role, Role::Tunnel | Role::Switch)
     }
 
-    /// Returns true if packets would skip a filter or a queue of traffic control, or XDP
-    pub(super) async fn has_traffic_control(&self, links: &Links) -> Result<bool, NetlinkError> {
+    /// Returns the setting of the device that packets must not skip, if any; the kernel reports each change of these
+    pub(super) async fn setting_in_the_way(&self, links: &Links) -> anyhow::Result<Option<Limit>> {
         let index = self.index;
-        Ok(links.filters_received_ip(index).await?
-            || (self.is_skipped()
-                && (links.filters_sent_ip(index).await?
-                    || links.has_queue(index).await?
-                    || links.has_xdp(index).await?)))
+        // A filter cannot make sure that it runs before those of others.
+        let minds_sent = self.is_skipped() || Programs::are_filters();
+        let has_traffic_control = links.filters_received_ip(index).await?
+            || (minds_sent && links.filters_sent_ip(index).await?)
+            || (self.is_skipped() && (links.has_queue(index).await? || links.has_xdp(index).await?));
+        if has_traffic_control {
+            return Ok(Some(Limit::TrafficControl(self.name.clone())));
+        }
+        if !self.is_skipped() {
+            return Ok(None);
+        }
+        let name = self.name.clone();
+        let features = spawn_blocking(move || link::features(&name)).await??;
+        let finishes_checksums = features.get("tx-checksum-ip-generic") == Some(&Feature::TurnedOff);
+        Ok(finishes_checksums.then(|| Limit::NoChecksumOffload(self.name.clone())))
     }
 }
 
 impl Installer {
-    pub(super) const fn new(programs: Programs) -> Self {
+    pub(super) const fn new(programs: Programs, switch: IfName) -> Self {
         Self {
             programs,
+            switch,
             links: BTreeMap::new(),
+            is_stopped: false,
+        }
+    }
+
+    pub(super) fn company(&self, device: &Device) -> io::Result<Company> {
+        match Programs::are_filters() {
+            true => self
+                .programs
+                .company_of_filters(device.index, device.role, &self.switch),
+            false => self.programs.company(&device.name, device.index, device.role),
         }
     }
 
     pub(super) fn add(&mut self, device: &Device) -> io::Result<()> {
+        if self.is_stopped {
+            return Err(io::ErrorKind::Interrupted.into());
+        }
         if device.role != Role::Card {
             return self.programs.install(&device.name, device.index, device.role);
+        }
+        if Programs::are_filters() {
+            return self.programs.lend(device.index, &self.switch);
         }
         let links = self.programs.link(&device.name, device.role)?;
         self.links.insert(device.index, links);
         Ok(())
     }
 
+    /// Leaves the cards as they were; links end with this process, which spares their grace periods
+    pub(super) fn stop(&mut self) -> io::Result<()> {
+        self.is_stopped = true;
+        Programs::take_back(None, &self.switch)
+    }
+
     pub(super) fn remove(&mut self, device: &Device) -> io::Result<()> {
         if device.role == Role::Card {
             self.links.remove(&device.index);
-            return Ok(());
+            return Programs::take_back(Some(device.index), &self.switch);
         }
         // It may have another name by now, or be gone.
         let name = nix::net::if_::if_indextoname(device.index).ok();
@@ -166,8 +208,14 @@ pub(super) async fn remove_leftovers(context: Arc<Context>) {
     }
 }
 
-/// Returns the devices with such programs; these leave all packets alone, so a failure does no harm
+/// Returns the devices with such programs, which leave all packets alone
+///
+/// If that process was killed, this also frees the cards, and makes the corrections of conntrack that it still owes.
 async fn leftovers(context: &Context) -> Vec<LinkState> {
+    let name = context.config.name.clone();
+    if let Ok(Err(error)) = spawn_blocking(move || Programs::take_back(None, &name)).await {
+        log::warn!("cannot remove the accelerator's filters of an earlier run from a network card: {error}");
+    }
     let devices = context.links.devices().await.unwrap_or_default();
     let Some(switch) = own_device(context, &devices).map(|switch| switch.index) else {
         return Vec::new();
@@ -177,7 +225,14 @@ async fn leftovers(context: &Context) -> Vec<LinkState> {
             .iter()
             .filter(|device| device.index == switch || device.master == Some(switch));
         let has_programs = |device: &&LinkState| Programs::are_installed(&device.name).unwrap_or(false);
-        own.filter(has_programs).cloned().collect()
+        let found: Vec<LinkState> = own.filter(has_programs).cloned().collect();
+        let tails = found
+            .iter()
+            .find_map(|device| Programs::tails_on(&device.name).ok()?);
+        if let Some(Err(error)) = tails.map(|tails| Tails::new(tails).correct_all()) {
+            log::debug!("cannot correct conntrack for the accelerator of an earlier run: {error}");
+        }
+        found
     });
     found.await.unwrap_or_default()
 }

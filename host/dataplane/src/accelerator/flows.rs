@@ -1,19 +1,30 @@
-//! The admission of flows, and what conntrack has to know about them. All methods block.
+//! The admission of flows. All methods block.
 
 use std::collections::BTreeSet;
 use std::io;
 use std::time::Duration;
 
-use link::accelerator::{Flow, FlowTable, SHORT_LEASE, monotonic_now};
-use netlink::netfilter::{Conntrack, Tracking};
+use link::accelerator::{Flow, FlowTable, SHORT_LEASE, TailTable, monotonic_now};
+use netlink::netfilter::{Conntrack, Timeout, Tracking, Transport};
 
 use super::limits::Limit;
+use super::tails::Tails;
 
 /// Longest lease of a flow
 pub(super) const LONG_LEASE: Duration = Duration::from_secs(20);
 
 /// Only judged packets renew an entry of conntrack, so its timeout spans at least this many leases
 const LEASES_PER_TIMEOUT: u32 = 10;
+
+/// The timeouts that any judged segment may give an established connection
+const TCP_TIMEOUTS: [Timeout; 3] = [
+    Timeout::Established,
+    Timeout::Unacknowledged,
+    Timeout::Retransmitted,
+];
+
+/// Age up to which conntrack takes no exchange of datagrams for a stream
+const YOUTH: Duration = Duration::from_secs(2);
 
 /// Nominations after which a missing entry no longer means that the connection has just ended
 const ATTEMPTS_WITHOUT_ENTRY: u32 = 3;
@@ -22,6 +33,7 @@ const ATTEMPTS_WITHOUT_ENTRY: u32 = 3;
 #[derive(Debug)]
 pub(super) struct Flows {
     table: FlowTable,
+    pub(super) tails: Tails,
     /// True if the switch is a bridge, whose frames br_netfilter may track
     is_bridged: bool,
     /// True if weaved gets the events of conntrack
@@ -40,9 +52,15 @@ pub(super) struct Nominee {
 }
 
 impl Flows {
-    pub(super) const fn new(table: FlowTable, is_bridged: bool, hears_conntrack: bool) -> Self {
+    pub(super) const fn new(
+        table: FlowTable,
+        tails: TailTable,
+        is_bridged: bool,
+        hears_conntrack: bool,
+    ) -> Self {
         Self {
             table,
+            tails: Tails::new(tails),
             is_bridged,
             hears_conntrack,
             count: 0,
@@ -66,9 +84,12 @@ impl Flows {
         for nominee in nominees {
             // The flow is in the table before conntrack is asked. If the next connection from its port begins in
             // between, its SYN removes the flow, and so the admission cannot pass to another entry.
-            match self.table.reserve(&nominee.flow) {
-                Ok(true) => limits.extend(self.decide(nominee, &conntrack)?),
-                Ok(false) => {}
+            let decided = self.table.reserve(&nominee.flow).and_then(|is_new| match is_new {
+                true => self.decide(nominee, &conntrack),
+                false => Ok(None),
+            });
+            match decided {
+                Ok(limit) => limits.extend(limit),
                 Err(error) if error.kind() == io::ErrorKind::ArgumentListTooLong => {
                     limits.insert(Limit::TooManyFlows);
                     break;
@@ -91,38 +112,43 @@ impl Flows {
         if flow.routers() > 1 {
             return Ok(Some(Limit::Detour));
         }
-        let mut limit = None;
-        let (life, is_reply) = match self.prepare_gaps(flow, conntrack)? {
+        let connection = flow.key().connection;
+        match conntrack.begin_gaps(&connection, &flow.route().connection, self.is_bridged)? {
             Tracking::Untracked => {
                 // This only selects the flows that share a witness, so a wrong guess costs only speed.
-                let connection = flow.key().connection;
-                (
-                    scattered(LONG_LEASE, flow),
-                    connection.source.port() < connection.destination.port(),
-                )
-            }
-            Tracking::AllowsGaps { is_young: true, .. } if self.hears_conntrack => {
-                return Ok(self.postpone(flow));
+                let is_reply = connection.source.port() < connection.destination.port();
+                let life = scattered(LONG_LEASE, flow);
+                self.count += usize::from(self.table.admit(flow, life, is_reply)?);
+                Ok(None)
             }
             Tracking::AllowsGaps {
                 is_reply,
                 timeout,
                 has_events,
-                ..
-            } if has_events && self.hears_conntrack => (
-                scattered(LONG_LEASE.min(timeout / LEASES_PER_TIMEOUT), flow),
-                is_reply,
-            ),
-            Tracking::AllowsGaps { is_reply, .. } => {
-                limit = self.hears_conntrack.then_some(Limit::SilentEntry);
-                (SHORT_LEASE, is_reply)
+                is_young,
+            } => {
+                let shortest_timeout = match connection.transport {
+                    Transport::Tcp => TCP_TIMEOUTS.map(|it| conntrack.timeout(it)).into_iter().min(),
+                    Transport::Udp => None,
+                };
+                let longest_life = LONG_LEASE.min(shortest_timeout.unwrap_or(timeout) / LEASES_PER_TIMEOUT);
+                self.tails.follow(flow, longest_life)?;
+                // Conntrack has to see a datagram right after the youth of an exchange.
+                let life = match has_events && self.hears_conntrack && !is_young {
+                    true => scattered(longest_life, flow),
+                    false => SHORT_LEASE,
+                };
+                let expiry = match is_young && self.hears_conntrack {
+                    true => monotonic_now() + YOUTH,
+                    false => Duration::MAX,
+                };
+                self.count += usize::from(self.table.admit_until(flow, life, is_reply, expiry)?);
+                Ok((self.hears_conntrack && !has_events).then_some(Limit::SilentEntry))
             }
-            Tracking::NeedsEachPacket => return Ok(Some(Limit::ForeignTranslation)),
-            Tracking::Missing if *attempts >= ATTEMPTS_WITHOUT_ENTRY => return Ok(Some(Limit::MissingEntry)),
-            Tracking::Missing | Tracking::NotEstablished => return Ok(self.postpone(flow)),
-        };
-        self.count += usize::from(self.table.admit(flow, life, is_reply)?);
-        Ok(limit)
+            Tracking::NeedsEachPacket => Ok(Some(Limit::ForeignTranslation)),
+            Tracking::Missing if *attempts >= ATTEMPTS_WITHOUT_ENTRY => Ok(Some(Limit::MissingEntry)),
+            Tracking::Missing | Tracking::NotEstablished => Ok(self.postpone(flow)),
+        }
     }
 
     /// Lets the programs report a flow again, which is no limit
@@ -131,12 +157,7 @@ impl Flows {
         None
     }
 
-    /// Gives the connections of the flows with these ids their long timeout back
-    pub(super) fn correct_timeouts(&self, ids: &[u64]) -> io::Result<()> {
-        self.correct(ids.iter().filter_map(|id| self.table.get(*id)))
-    }
-
-    /// Removes the flows that have had no judged packet for this time
+    /// Removes the flows that have had no judged packet for this time, and corrects the entries that have fallen silent
     pub(super) fn remove_idle(&mut self, idle_time: Duration) -> io::Result<()> {
         let now = monotonic_now();
         let idle = self.select(|flow| now.saturating_sub(flow.judged_at()) >= idle_time)?;
@@ -144,26 +165,7 @@ impl Flows {
             self.table.remove(flow);
             self.count -= usize::from(is_admitted(flow));
         }
-        match idle.is_empty() {
-            true => Ok(()),
-            false => self.correct(idle.into_iter().filter(Flow::has_gaps)),
-        }
-    }
-
-    /// Tries all flows, and returns the first failure
-    fn correct(&self, flows: impl Iterator<Item = Flow>) -> io::Result<()> {
-        let conntrack = Conntrack::open()?;
-        let mut connections = BTreeSet::new();
-        let mut outcome = Ok(());
-        for flow in flows.filter(|flow| connections.insert(flow.connection_id())) {
-            let corrected = self.prepare_gaps(&flow, &conntrack).map(drop);
-            outcome = outcome.and(corrected);
-        }
-        outcome
-    }
-
-    fn prepare_gaps(&self, flow: &Flow, conntrack: &Conntrack) -> io::Result<Tracking> {
-        conntrack.prepare_gaps(&flow.key().connection, &flow.route().connection, self.is_bridged)
+        self.tails.sweep(idle_time)
     }
 
     /// Reads the whole table

@@ -18,7 +18,9 @@ const MAX_NAMED: usize = 12;
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Limit {
     Unreadable(String),
+    Accounting,
     NoCard,
+    SparedCards,
     Ipsec,
     TooManyFlows,
     TooManyHops,
@@ -30,6 +32,7 @@ pub(super) enum Limit {
     Rule(Obstacle),
     ForeignProgram(IfName),
     TrafficControl(IfName),
+    NoChecksumOffload(IfName),
     Refused(IfName),
 }
 
@@ -74,6 +77,13 @@ impl fmt::Display for Limit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Unreadable(error) => write!(f, "weaved cannot read what lies on their way ({error})"),
+            Self::Accounting => write!(
+                f,
+                "the accounting of conntrack misses their packets \
+                 (net.netfilter.nf_conntrack_acct is set; with --accelerator=off, it counts all)"
+            ),
+            Self::SparedCards => write!(f, "--accelerator-nics=off leaves the NICs alone"),
+            Self::NoChecksumOffload(device) => write!(f, "{device} has its checksum offload turned off"),
             Self::NoCard => write!(f, "the underlay is not IPv4 over Ethernet"),
             Self::Ipsec => write!(f, "an IPsec policy covers the way to a neighbor"),
             Self::TooManyFlows => write!(f, "the table is full with {} flows", FlowTable::CAPACITY),

@@ -6,11 +6,13 @@
 //!                 │          └─ conditions ─► revoker ◄─ the kernel's events
 //!             programs ◄─ epochs, deadline ─────┘
 //!                 └─ reports ─► admission ─► flows (asks conntrack), hops (asks IPsec)
+//!                                       └────► tails (corrects conntrack)
 //! ```
 //! Whatever fails here costs only speed. See docs/decisions/032-accelerator.md.
 
 mod activity;
 mod admission;
+mod correction;
 mod devices;
 mod flows;
 mod hops;
@@ -18,6 +20,7 @@ mod limits;
 mod listing;
 mod review;
 mod revoker;
+mod tails;
 
 use std::convert::Infallible;
 use std::io;
@@ -33,7 +36,7 @@ use link::accelerator::{ConntrackListener, Programs};
 use tokio::task::{AbortHandle, spawn_blocking};
 use tokio::time::{Interval, MissedTickBehavior};
 
-use self::devices::Selection;
+use self::devices::{Installer, Selection};
 use self::flows::Flows;
 use self::hops::Hops;
 use self::limits::Limits;
@@ -70,8 +73,10 @@ struct Running {
     revoker: Arc<Revoker>,
     /// Locked only on threads that may block
     flows: Mutex<Flows>,
+    installer: Arc<Mutex<Installer>>,
     hops: Mutex<Hops>,
     limits: Mutex<Limits>,
+    sweep_interval: Mutex<Duration>,
     flow_count: AtomicUsize,
     device_count: AtomicUsize,
 }
@@ -80,7 +85,7 @@ impl Accelerator {
     pub(crate) fn start(context: &Arc<Context>, backend: &Arc<dyn Backend>) -> Self {
         let is_on = context.config.accelerator;
         let progress = Arc::new(Progress::default());
-        let task = match (Programs::probe(), is_on) {
+        let task = match (Programs::probe_any_hook(), is_on) {
             (Ok(()), true) => {
                 // Without it, each entry of conntrack says that it has no events, and gets short leases.
                 let conntrack = (!context.config.short_leases).then(ConntrackListener::open);
@@ -92,7 +97,7 @@ impl Accelerator {
                 Some(tokio::spawn(devices::remove_leftovers(Arc::clone(context))).abort_handle())
             }
             (Err(error), true) => {
-                progress.give_up(&anyhow::Error::from(error).context("it needs Linux 6.6, and BPF"));
+                progress.give_up(&anyhow::Error::from(error).context("it needs Linux 6.1, and BPF"));
                 None
             }
             (Err(_no_hook), false) => None,
@@ -210,21 +215,29 @@ impl Progress {
         }
         let loaded = spawn_blocking(move || link::accelerator::load(tunnels)).await?;
         let loaded = loaded.context("the kernel refuses its programs")?;
-        let flows = Flows::new(loaded.flows, !tunnels.is_shared, conntrack.is_some());
+        let flows = Flows::new(
+            loaded.flows,
+            loaded.tails,
+            !tunnels.is_shared,
+            conntrack.is_some(),
+        );
         let revoker = spawn_blocking(move || Revoker::start(loaded.terms, conntrack, tunnels.is_shared));
+        let installer = Installer::new(loaded.programs, context.config.name.clone());
         let running = Arc::new(Running {
             context,
             backend,
             revoker: revoker.await?.context("cannot watch the kernel's changes")?,
             flows: Mutex::new(flows),
+            installer: Arc::new(Mutex::new(installer)),
             hops: Mutex::new(Hops::new(loaded.hops)),
             limits: Mutex::default(),
+            sweep_interval: Mutex::new(tails::MAX_SWEEP_INTERVAL),
             flow_count: AtomicUsize::default(),
             device_count: AtomicUsize::default(),
         });
         let running = self.running.get_or_init(|| running);
         tokio::select! {
-            never = Review::new(running, selection, loaded.programs).run() => Ok(never),
+            never = Review::new(running, selection).run() => Ok(never),
             failure = admission::run(running, loaded.reports) => failure,
         }
     }
@@ -241,8 +254,11 @@ impl Running {
 
     fn stop(&self) {
         self.revoker.stop();
-        if let Err(error) = lock(&self.flows).remove_idle(Duration::ZERO) {
+        if let Err(error) = lock(&self.flows).tails.correct_all() {
             log::debug!("cannot return the accelerator's connections to conntrack: {error}");
+        }
+        if let Err(error) = lock(&self.installer).stop() {
+            log::warn!("cannot remove the accelerator's filters from a network card: {error}");
         }
     }
 
@@ -256,6 +272,7 @@ impl Running {
             let mut flows = lock(&running.flows);
             let done = job(&mut flows);
             running.flow_count.store(flows.count(), Ordering::Relaxed);
+            *lock(&running.sweep_interval) = flows.tails.sweep_interval();
             done
         });
         Ok(done.await??)

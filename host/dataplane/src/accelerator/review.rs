@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use link::accelerator::{Changes, Company, Conditions, Programs, Role, SHORT_LEASE, WatchedDevices};
 use netfilter::shortcuts::{Demand, Layout, Obstacle, RuleSurvey, Way};
 use netlink::IpsecPolicies;
+use netlink::netfilter::accounts_connections;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
@@ -27,11 +28,13 @@ const INSTALL_TIME: Duration = Duration::from_millis(200);
 /// Time in which frames leave the kernel's queues; those that wait for a tunnel need its programs
 const QUEUE_TIME: Duration = Duration::from_millis(20);
 
+/// Time until the next attempt to add the programs to a device; a failed one can cause events, which end all leases
+const RETRY_TIME: Duration = Duration::from_secs(60);
+
 /// The last reading of all that lies on the skipped ways
 pub(super) struct Review<'a> {
     running: &'a Running,
     selection: Selection,
-    installer: Arc<Mutex<Installer>>,
     devices: BTreeMap<Device, Findings>,
     rules: Option<Arc<RuleSurvey>>,
     /// Events that no complete round has handled
@@ -40,22 +43,22 @@ pub(super) struct Review<'a> {
 
 #[derive(Debug, Default)]
 struct Findings {
-    /// None until it is read
-    has_traffic_control: Option<bool>,
+    /// False until both of the next fields are read, and after a change of them
+    is_current: bool,
+    setting: Option<Limit>,
     company: Company,
-    has_refused: bool,
+    refused_at: Option<Instant>,
     is_installed: bool,
     limit: Option<Limit>,
 }
 
 impl<'a> Review<'a> {
-    pub(super) fn new(running: &'a Running, selection: Selection, programs: Programs) -> Self {
+    pub(super) fn new(running: &'a Running, selection: Selection) -> Self {
         let mut changes = Changes::default();
         changes.ipsec = true;
         Self {
             running,
             selection,
-            installer: Arc::new(Mutex::new(Installer::new(programs))),
             devices: BTreeMap::new(),
             rules: None,
             changes,
@@ -156,6 +159,7 @@ impl<'a> Review<'a> {
         let revoker = Arc::clone(&self.running.revoker);
         let read = spawn_blocking(move || {
             known.filter(|survey| !survey.is_outdated()).unwrap_or_else(|| {
+                // A table of iptables-legacy may have changed without an event.
                 revoker.forget_rules();
                 Arc::new(RuleSurvey::read(&layout))
             })
@@ -164,38 +168,43 @@ impl<'a> Review<'a> {
     }
 
     async fn read_devices(&mut self, rules: &[Obstacle]) -> anyhow::Result<()> {
-        let devices: Vec<Device> = self.devices.keys().cloned().collect();
-        let companies = self.with_installer(move |installer| {
-            let read = |device: &Device| {
-                installer
-                    .programs
-                    .company(&device.name, device.index, device.role)
-            };
-            Ok(devices.iter().map(read).collect::<Vec<_>>())
-        });
-        let companies = companies.await?;
-        for ((device, found), company) in self.devices.iter_mut().zip(companies) {
+        let mut due = Vec::new();
+        for (device, found) in &mut self.devices {
             // The removal of a program of XDP calls for no review.
-            let may_be_free = found.has_traffic_control == Some(true) && device.is_skipped();
-            if found.has_traffic_control.is_none()
-                || may_be_free
-                || self.changes.devices.contains(&device.index)
-            {
-                found.has_refused = false;
-                found.has_traffic_control =
-                    device.has_traffic_control(&self.running.context.links).await.ok();
+            let may_be_free = found.setting.is_some() && device.is_skipped();
+            found.is_current &= !may_be_free && !self.changes.devices.contains(&device.index);
+            // tcx has no events, but a new program misses nothing while its device is silent.
+            let is_polled =
+                !Programs::are_filters() && (self.selection.is_busy(device) || found.limit.is_some());
+            if !found.is_current || is_polled {
+                due.push(device.clone());
             }
-            // Mostly, such a device has just been deleted.
-            let is_unreadable = company.is_err() || found.has_traffic_control.is_none();
+        }
+        let read = self.with_installer(move |installer| {
+            let with_company = |device| (installer.company(&device), device);
+            Ok(Vec::from_iter(due.into_iter().map(with_company)))
+        });
+        for (company, device) in read.await? {
+            let found = self.devices.entry(device.clone()).or_default();
+            if !found.is_current {
+                let setting = device.setting_in_the_way(&self.running.context.links).await;
+                found.is_current = setting.is_ok();
+                found.setting = setting.unwrap_or_default();
+            }
+            found.is_current &= company.is_ok();
             found.company = company.unwrap_or_default();
+        }
+        for (device, found) in &mut self.devices {
+            found.refused_at.take_if(|time| time.elapsed() >= RETRY_TIME);
             let needs_each_packet = |rule: &&Obstacle| {
                 rule.demand == Demand::EachPacket
                     && matches!(&rule.way, Way::Device(name) if *name == device.name)
             };
-            found.limit = if is_unreadable || found.has_refused {
+            // Mostly, a device that cannot be read has just been deleted.
+            found.limit = if found.setting.is_some() {
+                found.setting.clone()
+            } else if !found.is_current || found.refused_at.is_some() {
                 Some(Limit::Refused(device.name.clone()))
-            } else if found.has_traffic_control == Some(true) {
-                Some(Limit::TrafficControl(device.name.clone()))
             } else if found.company.has_foreign && device.is_skipped() {
                 Some(Limit::ForeignProgram(device.name.clone()))
             } else {
@@ -246,8 +255,12 @@ impl<'a> Review<'a> {
         limits.extend(self.devices.values().filter_map(|found| found.limit.clone()));
         let has = |role| self.devices.keys().any(|device| device.role == role);
         if has(Role::Tunnel) && !has(Role::Card) {
-            limits.insert(Limit::NoCard);
+            limits.insert(match self.running.context.config.accelerates_cards {
+                true => Limit::NoCard,
+                false => Limit::SparedCards,
+            });
         }
+        limits.extend(accounts_connections().then_some(Limit::Accounting));
         let mut cards = self
             .devices
             .iter()
@@ -278,9 +291,10 @@ impl<'a> Review<'a> {
             let found = self.devices.entry(device.clone()).or_default();
             // After a failure, it may have one of the two, which the next round removes.
             found.is_installed = true;
+            found.is_current = false;
             if let Err(error) = added {
                 log::debug!("{} stays without the accelerator: {error:#}", device.name);
-                found.has_refused = true;
+                found.refused_at = Some(Instant::now());
             }
         }
         !lacking.is_empty()
@@ -306,7 +320,7 @@ impl<'a> Review<'a> {
         &self,
         job: impl FnOnce(&mut Installer) -> io::Result<T> + Send + 'static,
     ) -> anyhow::Result<T> {
-        let installer = Arc::clone(&self.installer);
+        let installer = Arc::clone(&self.running.installer);
         Ok(spawn_blocking(move || job(&mut lock(&installer))).await??)
     }
 }

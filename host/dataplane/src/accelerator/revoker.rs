@@ -93,9 +93,13 @@ impl Revoker {
         Ok(std::mem::take(&mut state.unreviewed))
     }
 
-    /// Lets each event of nftables call for another review, since the next survey may reach other chains
+    /// Ends all leases, and lets each event of nftables call for another review: the next survey may reach other chains
     pub(super) fn forget_rules(&self) {
-        lock(&self.state).survey = None;
+        let mut state = lock(&self.state);
+        state.survey = None;
+        state.terms.end_hops();
+        state.terms.end_flows();
+        state.write();
     }
 
     /// Allows leases, unless events during the review call for another one

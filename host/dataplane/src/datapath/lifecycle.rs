@@ -157,6 +157,12 @@ fn release_tap() {
 pub async fn remove(name: &IfName, tap: &IfName, links: &Links) -> Vec<anyhow::Error> {
     let mut failed = Vec::new();
     failed.extend(ovs::remove(name).err());
+    let freed = link::accelerator::Programs::take_back(None, name);
+    failed.extend(
+        freed
+            .context("cannot remove the accelerator's filters from a network card")
+            .err(),
+    );
     failed.extend(bridge::remove_tunnels(links).await.err());
     failed.extend(links.free_mtu(name, &[]).await.err().map(anyhow::Error::from));
     release_tap();

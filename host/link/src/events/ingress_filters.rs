@@ -5,7 +5,7 @@ use std::io;
 
 use rtnetlink::packet_route::RouteNetlinkMessage;
 use rtnetlink::packet_route::link::{LinkAttribute, LinkXdp, XdpAttached};
-use rtnetlink::packet_route::tc::{TcHandle, TcMessage};
+use rtnetlink::packet_route::tc::{TcAttribute, TcHandle, TcMessage};
 use rtnetlink::sys::protocols::NETLINK_ROUTE;
 use rtnetlink::sys::{AsyncSocket as _, AsyncSocketExt as _, SocketAddr, TokioSocket};
 
@@ -20,6 +20,32 @@ pub(crate) const PARENT: TcHandle = TcHandle {
 
 /// Priorities of the filters of [`Links::copy_mtu_errors`], which act on no packet of a container
 pub(crate) const OWN_PRIORITIES: [u32; 2] = [0x7764, 0x7766];
+
+/// Priority of the accelerator's filters, before those
+pub(crate) const ACCELERATOR_PRIORITY: u32 = 0x7762;
+
+/// Kind of the queue that has filters for both directions
+pub(crate) const CLSACT: &str = "clsact";
+
+/// Returns that queue of a device
+pub(crate) fn clsact(index: u32) -> TcMessage {
+    let mut qdisc = TcMessage::with_index(index.cast_signed());
+    qdisc.header.parent = TcHandle::INGRESS;
+    qdisc.header.handle = TcHandle {
+        minor: 0,
+        ..TcHandle::INGRESS
+    };
+    qdisc.attributes = vec![TcAttribute::Kind(CLSACT.to_owned())];
+    qdisc
+}
+
+/// Returns a filter for received frames, without its kind
+pub(crate) fn empty_filter(index: u32, priority: u32, ethertype: u16) -> TcMessage {
+    let mut filter = TcMessage::with_index(index.cast_signed());
+    filter.header.parent = PARENT;
+    filter.header.info = priority << 16 | u32::from(ethertype.to_be());
+    filter
+}
 
 impl Links {
     /// Returns true if the device with this index has a filter that may act on IP packets
@@ -52,6 +78,7 @@ impl Links {
         Ok(filters.await?.iter().any(|reply| {
             matches!(reply, RouteNetlinkMessage::NewTrafficFilter(filter)
                 if types.contains(&u16::from_be(filter.header.info as u16).into())
+                    && filter.header.info >> 16 != ACCELERATOR_PRIORITY
                     && !OWN_PRIORITIES.contains(&(filter.header.info >> 16)))
         }))
     }

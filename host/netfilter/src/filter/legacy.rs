@@ -23,7 +23,6 @@ const HOOKS: usize = 5;
 // Fields of `ipt_getinfo`, in words of 32 bits after the name
 const VALID_HOOKS_WORD: usize = 0;
 const HOOK_ENTRY_WORD: usize = 1;
-const NUM_ENTRIES_WORD: usize = 11;
 const SIZE_WORD: usize = 12;
 
 /// A number that changes with the rules of a table, and not with their counters
@@ -84,11 +83,6 @@ impl LegacyTable {
     pub(crate) fn hooks(&self) -> impl Iterator<Item = (usize, usize)> {
         let hooks = (0..HOOKS).filter(|hook| self.word(VALID_HOOKS_WORD) & (1 << hook) != 0);
         hooks.map(|hook| (hook, self.word(HOOK_ENTRY_WORD + hook) as usize))
-    }
-
-    /// Returns true if there are more entries than a policy for each hook, and the end mark
-    pub(crate) fn has_rules(&self) -> bool {
-        self.word(NUM_ENTRIES_WORD) as usize > self.hooks().count() + 1
     }
 
     /// Returns the bytes of all entries; none if their size has changed

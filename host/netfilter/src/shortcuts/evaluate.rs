@@ -23,6 +23,8 @@ pub(super) struct Outcome {
     pub(super) cause: Option<Cause>,
     /// A condition fails for some packets
     pub(super) may_miss: bool,
+    /// It can tell the connections from one client to one port apart
+    pub(super) reads_source_port: bool,
 }
 
 /// Returns a set by its name, if it is known; it also gets the registers, from the start of the key
@@ -62,7 +64,10 @@ impl Machine {
     /// Returns whether the rule goes on
     fn run(&mut self, step: &Step, packet: &Packet, find_set: FindSet<'_>) -> Truth {
         match step {
-            Step::Load(field, to) => self.write(*to, packet.load(field)),
+            Step::Load(field, to) => {
+                self.outcome.reads_source_port |= field.has_source_port();
+                self.write(*to, packet.load(field));
+            }
             Step::Store(field, from) => {
                 // To set some bits, nft writes back those around them. A lease can repeat only a change of steady ones.
                 let old = packet.load(field);
@@ -135,7 +140,7 @@ impl Machine {
     /// Returns whether a set has the key, and the verdicts of the elements that may match
     fn look_up(&mut self, from: Register, name: &str, find_set: FindSet<'_>) -> (Truth, BTreeSet<Verdict>) {
         let mut truth = Truth::Maybe;
-        let mut verdicts = BTreeSet::from([Verdict::Final]);
+        let mut verdicts = BTreeSet::from([Verdict::Drop]);
         let Some(set) = find_set(name, self.read(from, REGISTER_BYTES)) else {
             return (truth, verdicts);
         };

@@ -20,7 +20,7 @@ pub enum Way {
 /// The demand of an obstacle on the accelerator
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Demand {
-    /// The verdict can change without an event
+    /// The verdict on one connection of a client can change without an event, while the others pass
     ShortLeases,
     /// The verdict about one packet says nothing about the next
     EachPacket,
@@ -37,16 +37,17 @@ pub struct Obstacle {
     pub(super) cause: Cause,
 }
 
-/// The property that makes an obstacle; the greatest of a rule is reported, so those that demand each packet are last
+/// The property that makes an obstacle; the greatest of a rule is reported, so they are in the order of their demands
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Cause {
-    Unreadable,
-    Legacy,
-    Unknown(String),
     ChangingSet,
     Time,
     Socket,
     ConnectionData,
+    Unreadable,
+    Legacy,
+    Unknown(String),
+    Timeouts,
     Content,
     Length,
     Chance,
@@ -58,6 +59,16 @@ pub(super) enum Cause {
 }
 
 impl Cause {
+    /// Returns true if the result only changes from time to time; the packet that is judged each second shows that
+    pub(super) const fn is_silent_change(&self) -> bool {
+        matches!(self, Self::ChangingSet | Self::Time) || self.is_of_connection()
+    }
+
+    /// Returns true if that packet may belong to a connection with another result
+    pub(super) const fn is_of_connection(&self) -> bool {
+        matches!(self, Self::Socket | Self::ConnectionData)
+    }
+
     pub(super) const fn demand(&self) -> Demand {
         match self {
             Self::Unreadable
@@ -67,7 +78,8 @@ impl Cause {
             | Self::Time
             | Self::Socket
             | Self::ConnectionData => Demand::ShortLeases,
-            Self::Content
+            Self::Timeouts
+            | Self::Content
             | Self::Length
             | Self::Chance
             | Self::Program
@@ -83,12 +95,13 @@ impl fmt::Display for Obstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let predicate = match &self.cause {
             Cause::Unreadable => "cannot be read",
-            Cause::Legacy => "has rules whose changes the kernel does not report",
+            Cause::Legacy => "has rules that weaved cannot read",
             Cause::Unknown(name) => &format!("uses {name:?}, which weaved does not know"),
-            Cause::ChangingSet => "uses a set whose changes the kernel does not report",
-            Cause::Time => "depends on the time",
+            Cause::ChangingSet => "looks up source ports in a set whose changes the kernel does not report",
+            Cause::Time => "depends on source ports and on the time",
             Cause::Socket => "depends on sockets",
             Cause::ConnectionData => "depends on the marks, labels or number of connections",
+            Cause::Timeouts => "gives connections timeouts of their own",
             Cause::Content => "uses content that differs from packet to packet",
             Cause::Length => "depends on the length of packets",
             Cause::Chance => "selects packets at random or in turn",

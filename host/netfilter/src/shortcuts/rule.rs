@@ -52,8 +52,9 @@ impl Step {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Verdict {
     Continue,
-    /// Accepts or drops
-    Final,
+    Accept,
+    /// Drops, rejects, or may do so
+    Drop,
     Return,
     Jump(String),
     Goto(String),
@@ -86,6 +87,17 @@ pub(super) enum Field {
 }
 
 impl Field {
+    pub(super) const fn has_source_port(&self) -> bool {
+        matches!(
+            self,
+            Self::Payload {
+                layer: Layer::Transport,
+                offset: 0..2,
+                ..
+            }
+        )
+    }
+
     pub(super) const fn transport(offset: usize, length: usize) -> Self {
         Self::Payload {
             layer: Layer::Transport,

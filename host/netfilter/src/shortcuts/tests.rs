@@ -86,8 +86,14 @@ fn finds_obstacles_that_packets_reach_in_nftables() {
                 "priority 0"
             };
             let chain = format!("chain base {{ type filter hook {hook} {priority}; {rules}; }}");
+            // Only the families of IP have timeouts.
+            let policy = if rules.contains("ct timeout") {
+                "ct timeout brief { protocol tcp; policy = { established : 9 }; }"
+            } else {
+                ""
+            };
             nft(&format!(
-                "flush ruleset; table {family} other {{\n{objects}\n{chain}\n}}"
+                "flush ruleset; table {family} other {{\n{objects}\n{policy}\n{chain}\n}}"
             ));
             assert_eq!(summary(family == "bridge"), expected, "{family} {chain}");
         }
@@ -98,12 +104,12 @@ fn finds_obstacles_that_packets_reach_in_nftables() {
 #[cfg_attr(not(has_root), ignore = "needs root")]
 fn plain_set_changes_without_events_once_any_rule_writes_to_it() {
     isolated(|| async {
-        nft("table ip other { set banned { type ipv4_addr; }; \
-             chain forward { type filter hook forward priority 0; ip saddr @banned drop; }; \
+        nft("table ip other { set banned { type inet_service; }; \
+             chain forward { type filter hook forward priority 0; tcp sport @banned drop; }; \
              chain arriving { type nat hook prerouting priority 0; }; }");
         assert_eq!(summary(false), "");
         // In the transaction that creates the set, nft would add the flag `dynamic`.
-        nft("add rule ip other arriving tcp dport 23 add @banned { ip saddr }");
+        nft("add rule ip other arriving tcp dport 23 add @banned { tcp sport }");
         assert_eq!(summary(false), "routed?");
     });
 }
@@ -119,12 +125,8 @@ fn finds_the_same_obstacles_with_each_variant_of_iptables() {
                     rules.replace("; ", "\n")
                 ))
             };
-            // Any legacy rule shortens leases, and VXLAN is accelerated only over IPv4.
-            let is_compared = |way: &&str| match program {
-                "iptables-nft" => true,
-                "iptables-legacy" => way.ends_with('!'),
-                _ => *way == "routed!",
-            };
+            // VXLAN is accelerated only over IPv4.
+            let is_compared = |way: &&str| program != "ip6tables-legacy" || way.starts_with("routed");
             let compared = |ways: &str| Vec::from_iter(ways.split(' ').filter(is_compared)).join(" ");
             for [expected, rules] in cases(include_str!("cases/iptables.txt")) {
                 restore(rules);
@@ -176,17 +178,17 @@ fn untracked_connections_get_past_the_rule_for_established_ones() {
 
 #[test]
 #[cfg_attr(not(has_root), ignore = "needs root")]
-fn legacy_tables_outdate_the_survey_and_count_unless_empty() {
+fn legacy_tables_outdate_the_survey() {
     isolated(|| async {
         for (command, expected) in [
             ("iptables-legacy -w -L", ""),
-            ("iptables-legacy -w -P FORWARD DROP", "tunnel? switched? routed?"),
-            ("iptables-legacy -w -P FORWARD ACCEPT", ""),
-            ("ip6tables-legacy -w -A FORWARD -j ACCEPT", "switched? routed?"),
+            ("iptables-legacy -w -P FORWARD DROP", ""),
             (
-                "iptables-legacy -w -t nat -A OUTPUT -m limit -j ACCEPT",
-                "tunnel? switched? routed?",
+                "iptables-legacy -w -A FORWARD -m connmark --mark 1 -j ACCEPT",
+                "switched? routed?",
             ),
+            ("iptables-legacy -w -P FORWARD ACCEPT", ""),
+            ("ip6tables-legacy -w -A FORWARD -j ACCEPT", ""),
         ] {
             let survey = RuleSurvey::read(&layout(true));
             assert!(!survey.is_outdated());
@@ -263,7 +265,7 @@ fn reads_on_behind_a_large_set() {
             "table ip other {{
                  set closed {{ type inet_service; flags dynamic; elements = {{ {ports} }}; }}
                  chain shape {{ limit rate over 9/second drop; }}
-                 chain base {{ type filter hook forward priority 0; tcp dport @closed drop; jump shape; }}
+                 chain base {{ type filter hook forward priority 0; tcp sport @closed drop; jump shape; }}
              }}"
         ));
         assert_eq!(summary(false), "routed? routed!");

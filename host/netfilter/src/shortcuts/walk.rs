@@ -48,16 +48,29 @@ impl Findings {
     }
 }
 
-/// Adds the obstacles that packets can reach from a base chain
-pub(super) fn walk(table: &mut dyn TableSource, chain: &str, packets: &[Packet], findings: &mut Findings) {
+/// Adds the obstacles that packets can reach from a base chain, whose policy may drop the rest
+pub(super) fn walk(
+    table: &mut dyn TableSource,
+    chain: &str,
+    drops_rest: bool,
+    packets: &[Packet],
+    findings: &mut Findings,
+) {
     for packet in packets {
         let mut walk = Walk {
             table,
             packet,
             findings,
             visited: BTreeMap::new(),
+            may_drop: false,
+            selective: Vec::new(),
         };
-        walk.visit(chain, 0);
+        let reaches_policy = walk.visit(chain, 0).may_return;
+        if walk.may_drop || (drops_rest && reaches_policy) {
+            for (chain, cause) in std::mem::take(&mut walk.selective) {
+                walk.add(&chain, &cause);
+            }
+        }
     }
 }
 
@@ -81,6 +94,9 @@ struct Walk<'a> {
     packet: &'a Packet,
     findings: &'a mut Findings,
     visited: BTreeMap<String, Passage>,
+    may_drop: bool,
+    /// The chains whose verdict can change silently for a single connection; that matters only if any rule drops
+    selective: Vec<(String, Cause)>,
 }
 
 impl Walk<'_> {
@@ -124,7 +140,7 @@ impl Walk<'_> {
                     acts: false,
                     may_return: true,
                 },
-                Verdict::Final => Passage {
+                Verdict::Accept | Verdict::Drop => Passage {
                     acts: true,
                     may_return: false,
                 },
@@ -136,18 +152,29 @@ impl Walk<'_> {
                 false => goes_on |= target.may_return,
             }
             passage.acts |= target.acts;
+            self.may_drop |= *verdict == Verdict::Drop;
             // A limit before a jump to a chain that only logs decides nothing.
             if target.acts || leaves_chain {
                 self.report(chain, outcome.cause.clone());
+                let is_selective = |cause: &&Cause| {
+                    cause.is_silent_change() && (cause.is_of_connection() || outcome.reads_source_port)
+                };
+                let cause = outcome.cause.as_ref().filter(is_selective);
+                self.selective
+                    .extend(cause.map(|cause| (chain.to_owned(), cause.clone())));
             }
         }
         goes_on
     }
 
     fn report(&mut self, chain: &str, cause: Option<Cause>) {
-        if let Some(cause) = cause {
-            let subject = format!("chain {} of {}", chain.escape_debug(), self.table.title());
-            self.findings.add(self.packet.way.clone(), &subject, &cause);
+        if let Some(cause) = cause.filter(|cause| !cause.is_silent_change()) {
+            self.add(chain, &cause);
         }
+    }
+
+    fn add(&mut self, chain: &str, cause: &Cause) {
+        let subject = format!("chain {} of {}", chain.escape_debug(), self.table.title());
+        self.findings.add(self.packet.way.clone(), &subject, cause);
     }
 }

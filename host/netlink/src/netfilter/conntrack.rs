@@ -3,6 +3,7 @@
 mod gaps;
 mod old;
 mod sample;
+mod timeouts;
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -13,6 +14,7 @@ use rtnetlink::packet_core::{NLA_F_NESTED, NLM_F_ACK, NLM_F_DUMP};
 pub use self::gaps::{Conntrack, Tracking};
 pub use self::old::OldConnections;
 pub use self::sample::ConntrackSample;
+pub use self::timeouts::{Correction, Standing, Timeout};
 use super::socket::{Nfnetlink, encode};
 use crate::messages::attribute;
 
@@ -95,6 +97,11 @@ fn setting(name: &str) -> u32 {
 /// Returns the number of entries in the calling thread's network namespace
 pub fn tracked_connections() -> u32 {
     setting("netfilter/nf_conntrack_count")
+}
+
+/// Returns true if the entries of the calling thread's network namespace count their packets and bytes
+pub fn accounts_connections() -> bool {
+    setting("netfilter/nf_conntrack_acct") != 0
 }
 
 /// The first packet of a connection as it has left the host, after NAT

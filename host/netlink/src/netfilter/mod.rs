@@ -13,8 +13,9 @@ mod watch;
 pub use batch::{NftBatch, NftOwner};
 pub use compat::NftAttributes;
 pub use conntrack::{
-    Connection, Conntrack, ConntrackSample, Entries, FirstPacket, OldConnections, Tracking, Transport,
-    forget_datagrams, forget_unanswered, tracked_connections,
+    Connection, Conntrack, ConntrackSample, Correction, Entries, FirstPacket, OldConnections, Standing,
+    Timeout, Tracking, Transport, accounts_connections, forget_datagrams, forget_unanswered,
+    tracked_connections,
 };
 pub use netlink_packet_netfilter::nftables;
 pub use packet_log::{LoggedPacket, PacketLog};

@@ -48,8 +48,8 @@ const LONGEST_DELAY: Duration = Duration::from_millis(250);
 
 fn act(lab: &mut Lab) -> Result<()> {
     ensure!(
-        !is_kernel_before([6, 6]),
-        Skip("the accelerator needs Linux 6.6".to_owned())
+        !is_kernel_before([6, 1]),
+        Skip("the accelerator needs Linux 6.1".to_owned())
     );
     ensure!(
         is_installed("nginx")? && is_installed("wrk")?,

@@ -28,7 +28,7 @@ INLINE u64 life_of(const struct flow *flow)
 }
 
 // Returns true if the last verdict on a flow holds for this packet of it
-INLINE int flow_holds(struct flow *flow, const union headers *headers, const struct packet *packet, u64 now)
+INLINE int flow_holds(const struct flow *flow, const struct packet *packet, u64 now)
 {
     if (flow->passed != flow->awaited || !holds(&flow->lease, packet, terms.flow_epoch, life_of(flow), now))
         return 0;
@@ -38,7 +38,7 @@ INLINE int flow_holds(struct flow *flow, const union headers *headers, const str
             return 0;
     }
     // Rules against scans select segments without ACK, and weaved does not count those as obstacles.
-    return packet->protocol != TCP || (packet->flags & ACK && allow_gap(flow, headers, packet));
+    return packet->protocol != TCP || packet->flags & ACK;
 }
 
 INLINE void count(struct flow *flow, enum way way, u32 bytes)
@@ -171,6 +171,7 @@ INLINE int enter(struct __sk_buff *skb, int is_from_tunnel, u32 slot)
     u64 id = flow_id(&headers, &packet, is_from_tunnel ? 0 : GET(skb, ifindex), 0);
     struct flow *flow = map_lookup_elem(&flows, &id);
     u64 now = ktime_get_ns();
+    struct tail *tail = extend_tail(id, &headers, &packet, now);
     struct passage *passage = 0;
     if (is_edge(&packet)) {
         // An admission holds for one entry of conntrack, whatever the other headers of this segment are.
@@ -183,12 +184,14 @@ INLINE int enter(struct __sk_buff *skb, int is_from_tunnel, u32 slot)
         // A first fragment lacks DF, and so differs from its flow.
         int is_usual = !packet.is_fragment && flow->route.entry == GET(skb, ifindex) &&
                        (!is_from_tunnel || flow->hop == slot) && matches(&headers, &flow->route.before);
-        if (is_usual && flow_holds(flow, &headers, &packet, now)) {
+        if (is_usual && flow_holds(flow, &packet, now)) {
             int action = repeat(skb, &headers, &packet, flow, !is_from_tunnel && flow->route.is_to_tunnel, now);
-            if (action != TCX_NEXT)
+            if (action != TCX_NEXT) {
+                note_gap(tail);
                 return action;
+            }
         }
-        if (packet.is_fragment || matches(&headers, &flow->route.before))
+        if (now < flow->expiry && (packet.is_fragment || matches(&headers, &flow->route.before)))
             passage = ask(skb, flow, &packet, now);
         else
             end_connection(flow);
@@ -247,11 +250,12 @@ INLINE void leave(struct __sk_buff *skb, const union headers *headers, const str
         !matches(headers, &flow->route.after))
         return end_connection(flow);
     if (packet->protocol == TCP) {
-        // Gaps can be followed only in both directions together.
+        // The tail of one direction alone cannot tell whether its segments are answered.
         struct flow *twin = map_lookup_elem(&flows, &flow->route.twin);
         if (!twin)
             return;
-        if (!note_judged(flow, twin, headers, packet) || !life_of(twin)) {
+        // Conntrack shortens each timeout until it sees the window open, and weaved cannot make it forget that.
+        if (!transport_of(headers)->tcp.window || !life_of(twin)) {
             twin->passed = 0;
             return;
         }

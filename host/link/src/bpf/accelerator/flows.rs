@@ -3,10 +3,9 @@
 use std::hash::{BuildHasher as _, RandomState};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::os::fd::AsFd as _;
 use std::time::Duration;
 
-use aya::maps::{HashMap, IterableMap as _, Map, MapData, MapError};
+use aya::maps::{HashMap, Map, MapData, MapError};
 use model::Mac;
 use netlink::netfilter::{Connection, Transport};
 
@@ -17,6 +16,7 @@ use crate::bpf::to_io_error;
 use crate::devices::tunnels::Counter;
 
 // linux/bpf.h
+pub(super) const BPF_ANY: u64 = 0;
 const BPF_NOEXIST: u64 = 1;
 const BPF_EXIST: u64 = 2;
 
@@ -51,6 +51,17 @@ impl FlowTable {
 
     /// Allows leases of this length for a reserved flow; returns false if its connection has ended meanwhile
     pub fn admit(&mut self, flow: &Flow, life: Duration, is_reply: bool) -> io::Result<bool> {
+        self.admit_until(flow, life, is_reply, Duration::MAX)
+    }
+
+    /// The same up to a time of [`monotonic_now`], after which the programs report the flow again
+    pub fn admit_until(
+        &mut self,
+        flow: &Flow,
+        life: Duration,
+        is_reply: bool,
+        expiry: Duration,
+    ) -> io::Result<bool> {
         let route = &flow.0.route;
         let ends = [&route.before, &route.after].map(|pattern| {
             let connection = pattern.connection();
@@ -63,6 +74,7 @@ impl FlowTable {
         let admitted = RawFlow {
             life: nanoseconds(life),
             class: self.classes.hash_one((route.entry, route.exit, is_reply, ends)),
+            expiry: nanoseconds(expiry),
             ..flow.0
         };
         self.put(admitted, BPF_EXIST, io::ErrorKind::NotFound)
@@ -80,8 +92,7 @@ impl FlowTable {
 
     /// Passes on each flow; blocks
     pub fn for_each(&self, mut each: impl FnMut(Flow)) -> io::Result<()> {
-        // SAFETY: aya has compared the sizes of these types with those of the map.
-        unsafe { syscall::for_each_flow(self.map.map().fd().as_fd(), |flow| each(Flow(*flow))) }
+        syscall::for_each_value(&self.map, |flow| each(Flow(*flow)))
     }
 
     fn put(&mut self, mut flow: RawFlow, flags: u64, declined: io::ErrorKind) -> io::Result<bool> {
@@ -202,7 +213,7 @@ impl RawPattern {
         }
     }
 
-    fn connection(&self) -> Connection {
+    pub(super) fn connection(&self) -> Connection {
         let rows = &self.rows;
         let ipv6 =
             |row: usize| IpAddr::from(std::array::from_fn::<u8, 16, _>(|at| rows[row + at / 4][at % 4]));

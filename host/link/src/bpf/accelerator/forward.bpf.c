@@ -18,8 +18,8 @@
 #include "tickets.h"
 
 #include "candidates.h"
-#include "gaps.h"
 #include "hops.h"
+#include "tails.h"
 
 #include "flows.h"
 #include "lanes.h"
@@ -188,13 +188,14 @@ PROGRAM int weaved_from_card(struct __sk_buff *skb)
     // A GSO packet would keep the type of a tunnel's, which misleads a card that it reaches later.
     if (has_lease && !lane->in_kernel && !GET(skb, gso_size) && can_unwrap(&headers, &packet)) {
         int is_direct = flow && flow->hop == slot && flow->route.entry == hop->exit && !has_backlog(lane) &&
-                        matches(&headers, &flow->route.before) && flow_holds(flow, &headers, &packet, now);
+                        matches(&headers, &flow->route.before) && flow_holds(flow, &packet, now);
         u64 room = is_ipv4(&headers) ? 0 : BPF_F_ADJ_ROOM_DECAP_L3_IPV6;
         if ((is_direct || !terms.serves_only_busy) && !skb_adjust_room(skb, -OUTER, BPF_ADJ_ROOM_MAC, room)) {
             count_skipped(slot, packet.length, is_direct, 1);
             if (!is_direct)
                 return write_ethernet(skb, &headers, 0) ? enqueue(skb, lane, index, slot, hop->exit) : TCX_DROP;
             count(flow, DIRECT, packet.length);
+            note_gap(extend_tail(id, &headers, &packet, now));
             int is_written = flow->route.is_translated ? translate(skb, &headers, &flow->route.after)
                                                        : write_ethernet(skb, &headers, 0);
             return is_written ? send_to_exit(skb, flow) : TCX_DROP;

@@ -183,9 +183,10 @@ INLINE int read_headers(struct __sk_buff *skb, union headers *headers, int has_o
     *headers = (union headers){};
     if (length > sizeof(*headers) - start)
         length = sizeof(*headers) - start;
-    // The verifier has to see the comparison on the very register that the helper gets.
+    // The verifier has to see the comparison on the very register that the helper gets. Before Linux 6.8, it learns
+    // nothing from a test for zero.
     asm volatile("" : "+r"(length));
-    return length && !GET(skb, vlan_present) && !skb_load_bytes(skb, 0, (u8 *)headers + start, length);
+    return length >= ETHERNET && !GET(skb, vlan_present) && !skb_load_bytes(skb, 0, (u8 *)headers + start, length);
 }
 
 // The fields of the inner packet that the programs read, whatever its version of IP

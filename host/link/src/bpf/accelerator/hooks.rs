@@ -1,19 +1,25 @@
 //! The programs on devices. All functions block, and take the kernel's lock for devices.
 //!
 //! Each runs next to the way that it skips: last for received frames, and first for sent ones. So the programs of
-//! others on a port or a card see each packet once.
+//! others on a port or a card see each packet once. Without tcx they are filters, which cannot keep such a place, so
+//! the caller has to avoid devices with filters of others.
 
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::os::fd::AsFd as _;
+use std::sync::LazyLock;
 use std::{fmt, io};
 
 use aya::Ebpf;
 use aya::maps::MapInfo;
 use aya::programs::tc::{SchedClassifierLink, TcAttachOptions};
-use aya::programs::{LinkOrder, ProgramFd, ProgramInfo, SchedClassifier, TcAttachType};
+use aya::programs::{LinkOrder, ProgramFd, ProgramInfo, SchedClassifier, TcAttachType, loaded_programs};
 use model::IfName;
+use nix::errno::Errno;
+use nix::net::if_::if_nametoindex;
 
+use super::TailTable;
+use super::filters::Filters;
 use super::syscall::{self, Hook, Position};
 use crate::bpf::to_io_error;
 
@@ -25,6 +31,12 @@ const NAME_PREFIX: &str = "weaved_";
 
 /// Index of the device `lo`
 const LOOPBACK: u32 = 1;
+
+/// The oldest version of Linux on which the tests run the programs
+const OLDEST_KERNEL: [u32; 2] = [6, 1];
+
+/// Handle of the filters on a device that belongs to one network
+const SOLE_HANDLE: u32 = 1;
 
 /// Egress comes first, so that the first ticket finds its exit
 const HOOKS: [Hook; 2] = [Hook::Egress, Hook::Ingress];
@@ -71,6 +83,30 @@ impl Programs {
         syscall::program_ids(LOOPBACK, Hook::Ingress).map(drop)
     }
 
+    /// Like [`Self::probe`], but a kernel that takes the programs as filters will do
+    pub fn probe_any_hook() -> io::Result<()> {
+        let kernel = nix::sys::utsname::uname()?;
+        let release = kernel.release().to_string_lossy();
+        let version = release.split(|letter: char| !letter.is_ascii_digit());
+        match Self::are_filters()
+            && version
+                .map_while(|number| number.parse::<u32>().ok())
+                .ge(OLDEST_KERNEL)
+        {
+            true => Ok(()),
+            false => Self::probe(),
+        }
+    }
+
+    /// Returns true if the kernel lacks tcx
+    pub fn are_filters() -> bool {
+        // Without the permission, or without BPF, the error is another one.
+        static LACKS_TCX: LazyLock<bool> = LazyLock::new(|| {
+            Programs::probe().is_err_and(|error| error.raw_os_error() == Some(Errno::EINVAL as i32))
+        });
+        *LACKS_TCX
+    }
+
     pub(super) fn load(mut object: Ebpf) -> Result<Self, Box<dyn Error>> {
         let mut ids = BTreeMap::new();
         for role in [Role::Switch, Role::Tunnel, Role::Card, Role::Port] {
@@ -105,10 +141,51 @@ impl Programs {
         })
     }
 
+    /// Puts the programs on a card as the filters of the network with this switch; they outlast this process
+    pub fn lend(&mut self, card: u32, switch: &IfName) -> io::Result<()> {
+        self.add_filters(Filters::open(card, handle_of(switch))?, Role::Card)
+    }
+
+    /// Removes such filters of any process from a card, or from all
+    pub fn take_back(card: Option<u32>, switch: &IfName) -> io::Result<()> {
+        if !Self::are_filters() {
+            return Ok(());
+        }
+        let cards = card.map_or_else(Filters::devices_with_queue, |card| Ok(vec![card]))?;
+        let remove = |card| Filters::open(card, handle_of(switch))?.remove();
+        cards.into_iter().map(remove).fold(Ok(()), Result::and)
+    }
+
+    /// Like [`Self::company`] for filters, whose changes the kernel reports
+    pub fn company_of_filters(&self, index: u32, role: Role, switch: &IfName) -> io::Result<Company> {
+        let handle = if role == Role::Card {
+            handle_of(switch)
+        } else {
+            SOLE_HANDLE
+        };
+        let mut filters = Filters::open(index, handle)?;
+        let [egress, ingress] = HOOKS.map(|hook| filters.program(hook));
+        Ok(Company {
+            is_in_place: [egress?, ingress?] == self.ids[&role].map(Some),
+            has_foreign: false,
+        })
+    }
+
+    fn add_filters(&mut self, mut filters: Filters, role: Role) -> io::Result<()> {
+        for hook in HOOKS {
+            let program = program(&mut self.object, role, hook).map_err(|error| to_io_error(&*error))?;
+            filters.add(hook, program.fd().map_err(|error| to_io_error(&error))?.as_fd())?;
+        }
+        Ok(())
+    }
+
     /// Puts the programs on a device for as long as that exists, in place of those of an earlier process
     ///
     /// Links would delay the end of this process by two grace periods for each device.
     pub fn install(&mut self, device: &IfName, index: u32, role: Role) -> io::Result<()> {
+        if Self::are_filters() {
+            return self.add_filters(Filters::open(index, SOLE_HANDLE)?, role);
+        }
         for hook in HOOKS {
             let new = program(&mut self.object, role, hook).map_err(|error| to_io_error(&*error))?;
             let new = new.fd().map_err(|error| to_io_error(&error))?;
@@ -125,6 +202,9 @@ impl Programs {
 
     /// Removes the programs that any process has installed on a device
     pub fn uninstall(device: &IfName, index: u32) -> io::Result<()> {
+        if Self::are_filters() {
+            return Filters::open(index, SOLE_HANDLE)?.remove();
+        }
         for hook in HOOKS.into_iter().rev() {
             for program in of_weaved(device, hook)? {
                 syscall::detach(index, hook, program.as_fd())?;
@@ -135,7 +215,25 @@ impl Programs {
 
     /// Returns true if any process has installed the programs on a device
     pub fn are_installed(device: &IfName) -> io::Result<bool> {
-        Ok(!of_weaved(device, Hook::Egress)?.is_empty())
+        match Self::are_filters() {
+            true => Ok(own_filter(device, Hook::Egress)?.is_some()),
+            false => Ok(!of_weaved(device, Hook::Egress)?.is_empty()),
+        }
+    }
+
+    /// Returns the tails that the programs of any process record on a port
+    pub fn tails_on(port: &IfName) -> io::Result<Option<TailTable>> {
+        let programs = match Self::are_filters() {
+            true => {
+                let id = own_filter(port, Hook::Ingress)?;
+                let is_attached = |program: &ProgramInfo| Some(program.id()) == id;
+                Vec::from_iter(loaded_programs().flatten().find(is_attached))
+            }
+            false => list(port, Hook::Ingress)?,
+        };
+        let own = programs.into_iter().filter(is_of_weaved);
+        let mut maps = own.flat_map(|program| maps_of(&program));
+        Ok(maps.find_map(|map| TailTable::of_others(&map)))
     }
 
     /// Reads the programs of a device; the kernel reports no change of them
@@ -180,6 +278,18 @@ fn program(object: &mut Ebpf, role: Role, hook: Hook) -> Result<&mut SchedClassi
     Ok(program.ok_or("the object lacks a program")?.try_into()?)
 }
 
+/// Returns the id of the program in the filter of a device that belongs to one network
+fn own_filter(device: &IfName, hook: Hook) -> io::Result<Option<u32>> {
+    Filters::open(if_nametoindex(device.as_str())?, SOLE_HANDLE)?.program(hook)
+}
+
+/// Returns a handle for a network's filters on a card; each release has to compute the same
+fn handle_of(switch: &IfName) -> u32 {
+    let mix = |hash: u32, byte: u8| hash.wrapping_mul(65_599).wrapping_add(byte.into());
+    // The highest bit keeps it apart from the other handle, and from zero.
+    switch.as_str().bytes().fold(0, mix) | 1 << 31
+}
+
 fn list(device: &IfName, hook: Hook) -> io::Result<Vec<ProgramInfo>> {
     let listed = SchedClassifier::query_tcx(device.as_str(), hook.into());
     listed
@@ -194,12 +304,12 @@ fn of_weaved(device: &IfName, hook: Hook) -> io::Result<Vec<ProgramFd>> {
 }
 
 fn is_of_weaved(program: &ProgramInfo) -> bool {
-    if program.name().starts_with(NAME_PREFIX.as_bytes()) {
-        return true;
-    }
-    let maps = program.map_ids().ok().flatten().unwrap_or_default();
-    maps.into_iter()
-        .any(|id| MapInfo::from_id(id).is_ok_and(|map| map.name() == COMMON_MAP))
+    program.name().starts_with(NAME_PREFIX.as_bytes()) || maps_of(program).any(|map| map.name() == COMMON_MAP)
+}
+
+fn maps_of(program: &ProgramInfo) -> impl Iterator<Item = MapInfo> + use<> {
+    let ids = program.map_ids().ok().flatten().unwrap_or_default();
+    ids.into_iter().filter_map(|id| MapInfo::from_id(id).ok())
 }
 
 impl From<Hook> for TcAttachType {

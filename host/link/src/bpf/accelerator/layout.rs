@@ -105,12 +105,31 @@ pub(super) struct RawFlow {
     pub(super) route: RawRoute,
     pub(super) life: u64,
     pub(super) class: u64,
+    pub(super) expiry: u64,
     pub(super) lease: RawLease,
     pub(super) tickets: [u16; 2],
     pub(super) hop: u32,
     pub(super) at_exit: [u32; 2],
-    pub(super) gaps: [u32; 4],
     pub(super) counts: [RawCount; 3],
+}
+
+#[repr(C)]
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct RawTail {
+    pub(super) id: u64,
+    pub(super) twin: u64,
+    pub(super) time: u64,
+    pub(super) end: u32,
+    pub(super) acknowledgment: u32,
+    pub(super) window: u16,
+    pub(super) has_segment: u8,
+    pub(super) has_data: u8,
+    pub(super) repetitions: u8,
+    pub(super) gaps: u8,
+    pub(super) is_reset: u8,
+    pub(super) is_reopened: u8,
+    pub(super) patience: u64,
+    pub(super) headers: RawPattern,
 }
 
 impl From<RawCount> for Counter {
@@ -133,7 +152,8 @@ plain_data!(
     RawHop,
     RawRoute,
     RawCount,
-    RawFlow
+    RawFlow,
+    RawTail
 );
 
 /// Reads a struct from the start of these bytes

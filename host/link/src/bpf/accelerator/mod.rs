@@ -1,15 +1,17 @@
 //! Programs that let packets skip the switch and the kernel's VXLAN, and their tables; `forward.bpf.c` says how.
 //!
-//! They need the hook `tcx` of Linux 6.6, which leaves the queues of a device to others.
+//! They use the hook `tcx` of Linux 6.6, which leaves the queues of a device to others. Before it, they are filters.
 #![allow(unsafe_code)]
 
 pub(crate) mod compat;
+mod filters;
 mod flows;
 mod hooks;
 mod hops;
 mod layout;
 mod reports;
 mod syscall;
+mod tails;
 mod terms;
 mod views;
 
@@ -23,6 +25,7 @@ pub use self::flows::{Flow, FlowTable};
 pub use self::hooks::{AcceleratedPort, Company, Programs, Role};
 pub use self::hops::{Hop, HopTable, Skipped};
 pub use self::reports::{Report, Reports};
+pub use self::tails::{LastPackets, Tail, TailTable};
 pub use self::terms::{Conditions, SHORT_LEASE, Terms, monotonic_now};
 pub use self::views::{FlowKey, FlowRoute, FlowState, RemoteEnd};
 use crate::bpf::{returning_memory, to_io_error};
@@ -48,6 +51,8 @@ pub struct Loaded {
     pub programs: Programs,
     /// The admitted flows
     pub flows: FlowTable,
+    /// The last packets of tracked connections
+    pub tails: TailTable,
     /// The admitted hops
     pub hops: HopTable,
     /// The conditions of all leases; none holds before they are written
@@ -69,6 +74,7 @@ fn load_object(tunnels: AcceleratedTunnels) -> Result<Loaded, Box<dyn Error>> {
     let mut object = EbpfLoader::new()
         .btf(None)
         .map_max_entries("flows", FlowTable::CAPACITY)
+        .map_max_entries("tails", TailTable::CAPACITY)
         .map_max_entries("lanes", LANES_PER_CPU * u32::try_from(cpus)?)
         .override_global("seed", &seed, true)
         .override_global("vxlan_port", &tunnels.port, true)
@@ -77,6 +83,7 @@ fn load_object(tunnels: AcceleratedTunnels) -> Result<Loaded, Box<dyn Error>> {
     let mut map = |name| object.take_map(name).ok_or("the object lacks a map");
     Ok(Loaded {
         flows: FlowTable::new(map("flows")?)?,
+        tails: TailTable::new(map("tails")?)?,
         hops: HopTable::new(map("hop_slots")?, map("hops")?, map("skipped")?)?,
         terms: Terms::new(map(".data")?)?,
         reports: Reports::new(map("reports")?)?,

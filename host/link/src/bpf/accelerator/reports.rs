@@ -34,7 +34,7 @@ pub enum Report {
     },
     /// The same for a hop
     Hop(Hop),
-    /// Conntrack may miss an acknowledgment of the flow with this id
+    /// Conntrack may be wrong about the connection of the flow with this id
     Gap(u64),
     /// Packets to a neighbor keep entering the tunnel, but the hop is not admitted
     NoHop,

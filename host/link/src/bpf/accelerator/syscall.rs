@@ -1,12 +1,12 @@
 //! The commands of bpf(2) that aya lacks. Each struct is the start of a variant of `union bpf_attr`.
 
 use std::io;
-use std::os::fd::{AsRawFd as _, BorrowedFd};
+use std::os::fd::{AsFd as _, AsRawFd as _, BorrowedFd};
 
+use aya::Pod;
+use aya::maps::{HashMap, IterableMap as _, MapData};
 use nix::errno::Errno;
 use sys::bpf;
-
-use super::layout::RawFlow;
 
 // linux/bpf.h
 const BPF_PROG_ATTACH: i32 = 8;
@@ -17,7 +17,7 @@ const BPF_F_REPLACE: u32 = 1 << 2;
 const BPF_F_BEFORE: u32 = 1 << 3;
 const BPF_MPROG_MAX: usize = 64;
 
-/// Number of flows in one reading
+/// Number of values in one reading
 const BATCH: usize = 256;
 
 /// A hook of `tcx`, with its number in `enum bpf_attach_type`
@@ -112,13 +112,12 @@ pub(super) fn program_ids(device: u32, hook: Hook) -> io::Result<Vec<u32>> {
 }
 
 /// Passes on each value of a hash map; unlike a walk by keys, it never starts over after a removal
-///
-/// # Safety
-///
-/// The keys and values of the map must have the sizes of `u64` and [`RawFlow`].
-pub(super) unsafe fn for_each_flow(map: BorrowedFd<'_>, mut each: impl FnMut(&RawFlow)) -> io::Result<()> {
+pub(super) fn for_each_value<V: Pod + Default>(
+    map: &HashMap<MapData, u64, V>,
+    mut each: impl FnMut(&V),
+) -> io::Result<()> {
     let mut keys = vec![0_u64; BATCH];
-    let mut values = vec![RawFlow::default(); BATCH];
+    let mut values = vec![V::default(); BATCH];
     let mut bucket = 0_u32;
     loop {
         let cursor = &raw mut bucket as u64;
@@ -128,9 +127,10 @@ pub(super) unsafe fn for_each_flow(map: BorrowedFd<'_>, mut each: impl FnMut(&Ra
             keys: keys.as_mut_ptr() as u64,
             values: values.as_mut_ptr() as u64,
             count: BATCH as u32,
-            map: map.as_raw_fd(),
+            map: map.map().fd().as_fd().as_raw_fd(),
         };
-        // SAFETY: both vectors have room for `count` entries, and the cursor of a hash map is a `u32`.
+        // SAFETY: both vectors have room for `count` entries, whose sizes aya has compared with those of the map. The
+        // cursor of a hash map is a `u32`.
         let is_last = match unsafe { bpf(BPF_MAP_LOOKUP_BATCH, &mut request) } {
             Ok(_zero) => false,
             Err(Errno::ENOENT) => true,

@@ -107,31 +107,39 @@ struct count {
     u64 packets, bytes;
 };
 
-// The state of gaps.h
-struct gaps {
-    // The acknowledgment in the first segment with data that conntrack has missed
-    u32 acknowledged;
-    // The end of the twin's judged data
-    u32 owed;
-    u16 has_gap, is_owing;
-    u32 is_settled;
-};
-
 struct flow {
-    // weaved sets these three, and the programs the rest.
+    // weaved sets these four, and the programs the rest.
     struct route route;
     // Longest lease; 0 while weaved asks conntrack, and after a refusal
     u64 life;
     // Equal for all flows in this direction between one client and one port of a server
     u64 class;
+    // Time after which it has to be admitted again
+    u64 expiry;
     struct lease lease;
     // Ticket of the last judged packet, and the same again once it has passed. Until then, none may overtake it.
     u16 awaited, passed;
     // Slot of its hop; 0 for none
     u32 hop;
     struct marks at_exit;
-    struct gaps gaps;
     struct count counts[WAYS];
+};
+
+// The last packets of one direction of a connection. A later weaved knows this map by its sizes, so they have to change
+// with the meaning of a field.
+struct tail {
+    // Keys of its flow and of the twin, and the time of the last packet
+    u64 id, twin, time;
+    // The highest sequence number after any data, and fields of the last segment
+    u32 end, acknowledgment;
+    u16 window;
+    u8 has_segment, has_data, repetitions;
+    // Packets that have skipped conntrack, up to FIRST_GAP
+    u8 gaps;
+    u8 is_reset, is_reopened;
+    // Only weaved reads these.
+    u64 patience;
+    struct pattern headers;
 };
 
 // The packets of a hop that have skipped a part of the host
@@ -154,6 +162,7 @@ struct report {
 #define HOPS (1 << HOP_BITS)
 
 TABLE(flows, HASH, BPF_F_NO_PREALLOC, BY_LOADER, u64, struct flow);
+TABLE(tails, HASH, BPF_F_NO_PREALLOC, BY_LOADER, u64, struct tail);
 TABLE(hop_slots, HASH, BPF_F_NO_PREALLOC, HOPS, struct hop_key, u32);
 // Slot 0 is never admitted.
 TABLE(hops, ARRAY, 0, HOPS, u32, struct hop);

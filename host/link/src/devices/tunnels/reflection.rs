@@ -12,7 +12,7 @@ use rtnetlink::packet_route::tc::{
 use super::{Tunnel, entry_to_remote};
 use crate::devices::links::Links;
 use crate::error::{NetlinkError, Tolerant as _};
-use crate::events::ingress_filters::{OWN_PRIORITIES, PARENT};
+use crate::events::ingress_filters::{OWN_PRIORITIES, clsact, empty_filter};
 
 impl Links {
     /// Has the tunnel with this index return frames of one type from the zero address to `mac`
@@ -34,7 +34,7 @@ impl Links {
             )
             .await?;
         for message in [
-            RouteNetlinkMessage::NewQueueDiscipline(qdisc(index)),
+            RouteNetlinkMessage::NewQueueDiscipline(clsact(index)),
             RouteNetlinkMessage::NewTrafficFilter(echo_filter(index, mac, ethertype)),
         ] {
             self.rtnl
@@ -51,7 +51,7 @@ impl Links {
     /// so goes to the server behind a NAT. The copy loses both on its way from the tunnel's egress to the bridge's
     /// ingress. The stack ignores the copies of errors from other hosts, whose frames are not addressed to the tunnel.
     pub async fn copy_mtu_errors(&self, name: &IfName, tunnel: u32, bridge: u32) -> Result<(), NetlinkError> {
-        let queue = RouteNetlinkMessage::NewQueueDiscipline(qdisc(tunnel));
+        let queue = RouteNetlinkMessage::NewQueueDiscipline(clsact(tunnel));
         self.rtnl
             .change(queue, NLM_F_CREATE | NLM_F_EXCL)
             .await
@@ -102,17 +102,6 @@ impl Links {
     }
 }
 
-fn qdisc(index: u32) -> TcMessage {
-    let mut qdisc = TcMessage::with_index(index.cast_signed());
-    qdisc.header.parent = TcHandle::INGRESS;
-    qdisc.header.handle = TcHandle {
-        minor: 0,
-        ..TcHandle::INGRESS
-    };
-    qdisc.attributes = vec![TcAttribute::Kind("clsact".to_owned())];
-    qdisc
-}
-
 fn echo_filter(index: u32, destination: Mac, ethertype: u16) -> TcMessage {
     let [a, b, c, d, e, f] = destination.octets();
     let addresses = [(-14, [a, b, c, d]), (-10, [e, f, 0, 0]), (-6, [0; 4])];
@@ -120,13 +109,6 @@ fn echo_filter(index: u32, destination: Mac, ethertype: u16) -> TcMessage {
     let mut filter = empty_filter(index, PRIORITY, ethertype);
     filter.header.handle = FIRST_NODE.into();
     filter.attributes = attributes(&keys, None, send_by(index));
-    filter
-}
-
-fn empty_filter(index: u32, priority: u32, ethertype: u16) -> TcMessage {
-    let mut filter = TcMessage::with_index(index.cast_signed());
-    filter.header.parent = PARENT;
-    filter.header.info = priority << 16 | u32::from(ethertype.to_be());
     filter
 }
 

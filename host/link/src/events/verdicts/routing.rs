@@ -132,14 +132,16 @@ pub(super) fn note_devices(
                     changes.end_all();
                 }
             }
-            // A bridge reports itself for each new port, so only XDP is worth the pause of a review.
+            // A bridge reports itself for each new port, so only XDP and offloads are worth the pause of a review.
             libc::RTM_NEWLINK | libc::RTM_DELLINK => {
                 changes.end_all();
                 let xdp =
                     attribute(IFINFOMSG, IFLA_XDP).and_then(|xdp| netlink::attribute(xdp, IFLA_XDP_ATTACHED));
-                changes
-                    .devices
-                    .extend(xdp.is_some_and(|mode| mode != [0]).then_some(device));
+                let has_xdp = xdp.is_some_and(|mode| mode != [0]);
+                let event = attribute(IFINFOMSG, IFLA_EVENT).and_then(|event| word(event, 0));
+                if has_xdp || event == Some(IFLA_EVENT_FEATURES) {
+                    changes.devices.insert(device);
+                }
             }
             // A filter in a shared block names no device.
             _ if device == ALL_DEVICES => changes
@@ -179,6 +181,8 @@ const DEVICE_OFFSET: usize = 4;
 const ALL_DEVICES: u32 = u32::MAX;
 const IFLA_XDP: u16 = 43;
 const IFLA_XDP_ATTACHED: u16 = 2;
+const IFLA_EVENT: u16 = 44;
+const IFLA_EVENT_FEATURES: u32 = 2;
 const NDA_MASTER: u16 = 9;
 const NETCONFA_IFINDEX: u16 = 1;
 const RTM_DELNETCONF: u16 = 81;

@@ -60,6 +60,7 @@ pub(super) const fn object_cause(kind: u32) -> Option<Cause> {
         NFT_OBJECT_QUOTA => Some(Cause::Quota),
         NFT_OBJECT_LIMIT => Some(Cause::Limit),
         NFT_OBJECT_CONNLIMIT => Some(Cause::ConnectionData),
+        NFT_OBJECT_CT_TIMEOUT => Some(Cause::Timeouts),
         _ => None,
     }
 }
@@ -82,7 +83,7 @@ fn translate(name: &str, data: Attributes<'_>) -> Option<Vec<Step>> {
         "queue" => Some(Step::obstacle(Cause::Queue)),
         "dup" | "fwd" => Some(Step::obstacle(Cause::Copy)),
         "tproxy" => Some(Step::obstacle(Cause::Socket)),
-        "reject" => Some(vec![Step::Verdict(Verdict::Final)]),
+        "reject" => Some(vec![Step::Verdict(Verdict::Drop)]),
         "notrack" => Some(vec![Step::Untrack]),
         "flow_offload" => Some(vec![Step::Effect, Step::Condition(None)]),
         "numgen" => load_open(data, NFTA_NG_DREG, Some(Cause::Chance)),
@@ -246,8 +247,7 @@ fn conntrack(data: Attributes<'_>) -> Option<Vec<Step>> {
         NFT_CT_PROTO_SRC => tracked(Field::transport(if is_reply { 2 } else { 0 }, 2)),
         NFT_CT_PROTO_DST => tracked(Field::transport(if is_reply { 0 } else { 2 }, 2)),
         NFT_CT_PKTS | NFT_CT_BYTES | NFT_CT_AVGPKT => open(Some(Cause::Quota)),
-        NFT_CT_EXPIRATION => open(Some(Cause::Time)),
-        NFT_CT_MARK | NFT_CT_LABELS | NFT_CT_ID => open(Some(Cause::ConnectionData)),
+        NFT_CT_EXPIRATION | NFT_CT_MARK | NFT_CT_LABELS | NFT_CT_ID => open(Some(Cause::ConnectionData)),
         key if key < NFT_CT_ID => open(None),
         _ => None,
     }

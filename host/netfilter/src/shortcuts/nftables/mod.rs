@@ -122,7 +122,7 @@ impl NftSurvey {
                 name,
                 result: Ok(()),
             };
-            walk(&mut reader, &chain.name, &packets, findings);
+            walk(&mut reader, &chain.name, chain.drops_rest(), &packets, findings);
             reader.result?;
         }
         match kernel.generation()? == generation {

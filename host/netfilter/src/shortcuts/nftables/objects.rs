@@ -65,8 +65,9 @@ impl<'a> Attributes<'a> {
             libc::NFT_RETURN => (Verdict::Return, None),
             libc::NFT_JUMP => (Verdict::Jump(chain()?), None),
             libc::NFT_GOTO => (Verdict::Goto(chain()?), None),
+            libc::NF_ACCEPT => (Verdict::Accept, None),
             code => (
-                Verdict::Final,
+                Verdict::Drop,
                 (code & libc::NF_VERDICT_MASK == libc::NF_QUEUE).then_some(Cause::Queue),
             ),
         })
@@ -118,6 +119,10 @@ pub(super) struct ChainHeader {
 impl ChainHeader {
     pub(super) fn is_below_ip(&self) -> bool {
         self.hook.as_ref().is_some_and(Hook::is_below_ip)
+    }
+
+    pub(super) fn drops_rest(&self) -> bool {
+        self.policy == Some(libc::NF_DROP as u32)
     }
 
     pub(super) fn parse(family: u8, chain: Attributes<'_>) -> Option<Self> {

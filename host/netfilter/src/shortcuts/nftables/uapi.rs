@@ -148,6 +148,7 @@ pub(super) const NFT_OBJECT_COUNTER: u32 = 1;
 pub(super) const NFT_OBJECT_QUOTA: u32 = 2;
 pub(super) const NFT_OBJECT_LIMIT: u32 = 4;
 pub(super) const NFT_OBJECT_CONNLIMIT: u32 = 5;
+pub(super) const NFT_OBJECT_CT_TIMEOUT: u32 = 7;
 
 pub(super) const NFTA_OBJREF_IMM_TYPE: u16 = 1;
 pub(super) const NFTA_OBJREF_SET_SREG: u16 = 3;

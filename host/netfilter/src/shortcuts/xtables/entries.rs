@@ -62,8 +62,6 @@ const IPV6: Format = Format {
 pub(super) struct LegacyChains {
     title: String,
     chains: BTreeMap<String, Rules>,
-    /// A rule or a policy has the target DROP
-    pub(super) drops: bool,
 }
 
 impl LegacyChains {
@@ -92,9 +90,6 @@ impl LegacyChains {
         Some(Self {
             title: title.to_owned(),
             chains,
-            drops: entries
-                .iter()
-                .any(|(_offset, entry)| entry.verdict() == Some(DROP)),
         })
     }
 }
@@ -184,7 +179,8 @@ impl<'a> Entry<'a> {
             None => return self.target.target_steps(),
             Some(QUEUE) => return Step::obstacle(Cause::Queue),
             Some(RETURN) => Verdict::Return,
-            Some(..0) => Verdict::Final,
+            Some(DROP) => Verdict::Drop,
+            Some(..0) => Verdict::Accept,
             Some(offset) => match chains.get(&(offset as usize)) {
                 Some(chain) if is_goto => Verdict::Goto(chain.clone()),
                 Some(chain) => Verdict::Jump(chain.clone()),

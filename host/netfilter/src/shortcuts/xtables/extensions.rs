@@ -24,6 +24,11 @@ const XT_CONNTRACK_STATE_NAT: u16 = 0xc0;
 const XT_CONNTRACK_STATE_UNTRACKED: u16 = 1 << 8;
 const XT_CONNMARK_RESTORE: u8 = 2;
 const XT_CT_NOTRACK: u16 = 1;
+/// Offset of the name of a timeout policy in `xt_ct_target_info_v1`
+const CT_TIMEOUT_AT: usize = 28;
+/// Offset of `xt_set_info.flags`, and its bit for a source as the second part of a key
+const SET_FLAGS_AT: usize = 3;
+const IPSET_DIM_TWO_SRC: u8 = 1 << 2;
 
 /// A match or a target
 #[derive(Debug)]
@@ -74,7 +79,7 @@ impl Extension<'_> {
             "length" => open(Some(Cause::Length)),
             "string" | "u32" | "ecn" => open(Some(Cause::Content)),
             "bpf" => open(Some(Cause::Program)),
-            "set" => open(Some(Cause::ChangingSet)),
+            "set" => self.ipset(),
             "time" => open(Some(Cause::Time)),
             "socket" | "owner" | "cgroup" => open(Some(Cause::Socket)),
             "connmark" | "connlabel" | "connlimit" => open(Some(Cause::ConnectionData)),
@@ -90,7 +95,7 @@ impl Extension<'_> {
     fn known_target(&self) -> Option<Vec<Step>> {
         Some(match &*self.name {
             "LOG" | "NFLOG" | "TRACE" | "AUDIT" | "log" | "nflog" => Vec::new(),
-            "REJECT" => vec![Step::Verdict(Verdict::Final)],
+            "REJECT" => vec![Step::Verdict(Verdict::Drop)],
             "NFQUEUE" => Step::obstacle(Cause::Queue),
             "TEE" => Step::obstacle(Cause::Copy),
             "RATEEST" => Step::obstacle(Cause::Limit),
@@ -99,6 +104,7 @@ impl Extension<'_> {
             "SET" => Step::obstacle(Cause::ChangingSet),
             "NOTRACK" => vec![Step::Untrack],
             "CT" if self.short(0)? & XT_CT_NOTRACK != 0 => vec![Step::Untrack],
+            "CT" if self.revision > 0 && self.byte(CT_TIMEOUT_AT)? != 0 => Step::obstacle(Cause::Timeouts),
             "CONNMARK" if self.connmark_mode()? == XT_CONNMARK_RESTORE => {
                 Step::obstacle(Cause::ConnectionData)
             }
@@ -111,6 +117,15 @@ impl Extension<'_> {
 
     fn connmark_mode(&self) -> Option<u8> {
         self.byte(if self.revision == 1 { 12 } else { 14 })
+    }
+
+    /// `xt_set_info`; in the types of sets that have addresses and ports, a port comes second
+    fn ipset(&self) -> Option<Vec<Step>> {
+        let mut steps = vec![Step::Condition(Some(Cause::ChangingSet))];
+        if self.revision == 0 || self.byte(SET_FLAGS_AT)? & IPSET_DIM_TWO_SRC != 0 {
+            steps.push(Step::Load(Field::transport(SOURCE_PORT, 2), 0));
+        }
+        Some(steps)
     }
 
     /// `xt_recent_mtinfo`; the match also writes to its list
@@ -140,7 +155,12 @@ impl Extension<'_> {
 
     /// The beginning of `xt_tcp` and `xt_udp`
     fn port_ranges(&self, inversions: u8) -> Option<Vec<Step>> {
-        let source = has_port(SOURCE_PORT, vec![self.port_range(0, 2)?], inversions & 1 != 0);
+        let is_inverted = inversions & 1 != 0;
+        // A rule without a source port has the whole range.
+        let source = match (self.short(0)?, self.short(2)?, is_inverted) {
+            (0, u16::MAX, false) => Vec::new(),
+            _some_ports => has_port(SOURCE_PORT, vec![self.port_range(0, 2)?], is_inverted),
+        };
         let destination = has_port(
             DESTINATION_PORT,
             vec![self.port_range(4, 6)?],
@@ -196,7 +216,7 @@ impl Extension<'_> {
         }
         if asks_for_nat || tests & !(XT_CONNTRACK_STATE | XT_CONNTRACK_STATE_ALIAS) != 0 {
             steps.push(Step::Condition(
-                (tests & XT_CONNTRACK_EXPIRES != 0).then_some(Cause::Time),
+                (tests & XT_CONNTRACK_EXPIRES != 0).then_some(Cause::ConnectionData),
             ));
         }
         Some(steps)

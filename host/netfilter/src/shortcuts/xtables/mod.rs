@@ -16,7 +16,7 @@ use super::walk::{Findings, walk};
 use crate::filter::Family;
 use crate::filter::legacy::{self, Digest, LegacyTable};
 
-/// The table that only first packets reach; it grows with the Services of a cluster, so its entries are never read
+/// The table that only first packets reach; it grows with the Services of a cluster, so it is never read
 const NAT: &str = "nat";
 
 // linux/netfilter_bridge/ebtables.h
@@ -51,7 +51,7 @@ impl LegacySurvey {
         let mut survey = Self::now(traffic.layout.is_bridge);
         for table in &survey.tables {
             if table.find_obstacles(traffic, findings).is_none() {
-                table.report(&Cause::Unreadable, traffic, findings);
+                table.report_unreadable(traffic, findings);
                 survey.has_failed = true;
             }
         }
@@ -72,16 +72,11 @@ impl LegacySurvey {
     fn now(is_bridge: bool) -> Self {
         let mut tables = Vec::new();
         for family in Family::ALL {
-            for name in family.legacy_tables().lines() {
-                let digest = match name {
-                    NAT if LegacyTable::open(family, NAT).is_some_and(|table| !table.has_rules()) => continue,
-                    NAT => None,
-                    _ => legacy::digest(family, name),
-                };
+            for name in family.legacy_tables().lines().filter(|name| *name != NAT) {
                 tables.push(TableState {
                     family,
                     name: name.to_owned(),
-                    digest,
+                    digest: legacy::digest(family, name),
                 });
             }
         }
@@ -100,17 +95,8 @@ impl TableState {
     /// Returns none if the table cannot be read
     fn find_obstacles(&self, traffic: &Traffic, findings: &mut Findings) -> Option<()> {
         let table = LegacyTable::open(self.family, &self.name)?;
-        if table.has_rules() {
-            self.report(&Cause::Legacy, traffic, findings);
-        }
-        if self.name == NAT {
-            return Some(());
-        }
         let hooks = Vec::from_iter(table.hooks());
         let mut chains = LegacyChains::parse(&self.title(), self.family, &hooks, &table.entries()?)?;
-        if chains.drops {
-            self.report(&Cause::Legacy, traffic, findings);
-        }
         for (number, _offset) in hooks {
             let hook = Hook {
                 family: match self.family {
@@ -126,16 +112,23 @@ impl TableState {
                 },
                 devices: Vec::new(),
             };
-            walk(&mut chains, BASE_CHAINS[number], &traffic.at(&hook), findings);
+            // The policy is the last entry of its chain.
+            walk(
+                &mut chains,
+                BASE_CHAINS[number],
+                false,
+                &traffic.at(&hook),
+                findings,
+            );
         }
         Some(())
     }
 
-    /// Adds an obstacle to all ways of the family: who uses one chain may write to any other next
-    fn report(&self, cause: &Cause, traffic: &Traffic, findings: &mut Findings) {
-        findings.add(traffic.forwarding_way(), &self.title(), cause);
+    /// Adds an obstacle to all ways of the family
+    fn report_unreadable(&self, traffic: &Traffic, findings: &mut Findings) {
+        findings.add(traffic.forwarding_way(), &self.title(), &Cause::Unreadable);
         if self.family == Family::V4 {
-            findings.add(Way::Tunnel, &self.title(), cause);
+            findings.add(Way::Tunnel, &self.title(), &Cause::Unreadable);
         }
     }
 

@@ -1,5 +1,7 @@
 //! Entries of connections whose packets conntrack sees only in part.
 
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use rtnetlink::packet_core::NLM_F_ECHO;
@@ -11,9 +13,8 @@ use super::*;
 pub struct Conntrack {
     /// For IPv4 and IPv6; none while nothing is tracked, because a request would load the kernel's modules
     sockets: Option<[Nfnetlink; 2]>,
-    /// The host's timeouts for TCP, in seconds
-    established_timeout: u32,
-    closed_timeout: u32,
+    /// The sysctls that have been read
+    timeouts: Mutex<BTreeMap<Timeout, Duration>>,
 }
 
 /// The part that conntrack has in one direction of a connection
@@ -50,8 +51,7 @@ impl Conntrack {
         };
         Ok(Self {
             sockets,
-            established_timeout: setting("netfilter/nf_conntrack_tcp_timeout_established"),
-            closed_timeout: setting("netfilter/nf_conntrack_tcp_timeout_close"),
+            timeouts: Mutex::default(),
         })
     }
 
@@ -86,6 +86,27 @@ impl Conntrack {
         translated: &Connection,
         is_bridged: bool,
     ) -> io::Result<Tracking> {
+        let tracking = self.begin_gaps(connection, translated, is_bridged)?;
+        if let Tracking::AllowsGaps { timeout, .. } = tracking
+            && let Some(socket) = self.socket_for(connection)
+            && connection.transport == Transport::Tcp
+        {
+            // After a doubtful reset, an entry of an older kernel stays established, with the timeout of a closed one.
+            if timeout <= self.timeout(Timeout::Closed) {
+                return Ok(Tracking::NotEstablished);
+            }
+            ignore_window(socket, connection)?;
+        }
+        Ok(tracking)
+    }
+
+    /// The same for a caller that corrects the entry by itself: this only turns off the check of the window
+    pub fn begin_gaps(
+        &self,
+        connection: &Connection,
+        translated: &Connection,
+        is_bridged: bool,
+    ) -> io::Result<Tracking> {
         let without_entry = match connection == translated {
             true => Tracking::Untracked,
             false => Tracking::Missing,
@@ -104,17 +125,14 @@ impl Conntrack {
                 without_entry
             });
         };
-        let timeout = attribute(&entry, CTA_TIMEOUT).and_then(|seconds| seconds.try_into().ok());
-        let timeout = timeout.map_or(0, u32::from_be_bytes);
-        // After a doubtful reset, an entry stays established, but has the timeout of a closed one.
-        if !is_established(&entry) || (is_tcp && timeout <= self.closed_timeout) {
+        if !is_established(&entry) {
             return Ok(Tracking::NotEstablished);
         }
         if !is_plain(&entry) || translates(&entry, connection, translated) != Some(true) {
             return Ok(Tracking::NeedsEachPacket);
         }
         if is_tcp {
-            request.extend(without_window(self.established_timeout));
+            request.extend(Correction::default().encode(IP_CT_TCP_FLAG_BE_LIBERAL));
         }
         // Only an entry that was created with room for events echoes a change.
         let mut has_events = false;
@@ -124,7 +142,7 @@ impl Conntrack {
         let original = attribute(&entry, CTA_TUPLE_ORIG).and_then(|tuple| connection.with_ends_of(tuple));
         Ok(Tracking::AllowsGaps {
             is_reply: original != Some(*connection),
-            timeout: Duration::from_secs(timeout.into()),
+            timeout: Standing::of(&entry).left,
             has_events,
             is_young: !is_tcp
                 && status(&entry).is_some_and(|bits| bits & (IPS_SEEN_REPLY | IPS_ASSURED) == IPS_SEEN_REPLY),
@@ -144,6 +162,38 @@ impl Conntrack {
             socket.ask(CT_DELETE, NLM_F_ACK, &tuple, |_none| {})?;
         }
         Ok(())
+    }
+
+    /// Returns the state of a connection's entry, if it has one
+    pub fn standing(&self, connection: &Connection) -> io::Result<Option<Standing>> {
+        let Some(socket) = self.socket_for(connection) else {
+            return Ok(None);
+        };
+        let entry = find(
+            socket,
+            &encode(CTA_TUPLE_ORIG | NLA_F_NESTED, &connection.tuple()),
+        )?;
+        Ok(entry.as_deref().map(Standing::of))
+    }
+
+    /// Changes that entry, whatever its state is by now
+    pub fn correct(&self, connection: &Connection, correction: &Correction) -> io::Result<()> {
+        let Some(socket) = self.socket_for(connection) else {
+            return Ok(());
+        };
+        let tuple = encode(CTA_TUPLE_ORIG | NLA_F_NESTED, &connection.tuple());
+        socket.ask(
+            CT_NEW,
+            NLM_F_ACK,
+            &[tuple, correction.encode(0)].concat(),
+            |_none| {},
+        )
+    }
+
+    /// Returns the value of a sysctl, as at the first call
+    pub fn timeout(&self, timeout: Timeout) -> Duration {
+        let mut known = self.timeouts.lock().unwrap_or_else(PoisonError::into_inner);
+        *known.entry(timeout).or_insert_with(|| timeout.read())
     }
 
     fn socket_for(&self, connection: &Connection) -> Option<&Nfnetlink> {
@@ -172,8 +222,10 @@ pub(super) fn is_plain(entry: &[u8]) -> bool {
 
 /// Returns true for an entry of UDP, and for one of TCP in that state
 pub(super) fn is_established(entry: &[u8]) -> bool {
-    let tcp = attribute(entry, CTA_PROTOINFO).and_then(|info| attribute(info, CTA_PROTOINFO_TCP));
-    tcp.is_none_or(|tcp| attribute(tcp, CTA_PROTOINFO_TCP_STATE) == Some(&[TCP_CONNTRACK_ESTABLISHED]))
+    matches!(
+        Standing::of(entry).state,
+        Timeout::Established | Timeout::Datagram | Timeout::DatagramStream
+    )
 }
 
 /// Returns true if br_netfilter shows bridged frames with this version of IP to conntrack
@@ -186,17 +238,22 @@ fn tracks_bridges(connection: &Connection) -> bool {
     setting(&format!("bridge/bridge-nf-call-{program}")) != 0
 }
 
-/// Returns the attributes that turn off the checks of sequence numbers
-///
-/// With an outdated acknowledgment, a reset would be invalid 2 GiB later. Data whose acknowledgment was not seen would
-/// end the entry after five idle minutes.
-pub(super) fn without_window(seconds: u32) -> Vec<u8> {
-    let mask = IP_CT_TCP_FLAG_BE_LIBERAL | IP_CT_TCP_FLAG_DATA_UNACKNOWLEDGED | IP_CT_TCP_FLAG_MAXACK_SET;
-    let flags = CTA_PROTOINFO_TCP_FLAGS.map(|kind| encode(kind, &[IP_CT_TCP_FLAG_BE_LIBERAL, mask]));
-    let tcp = encode(CTA_PROTOINFO_TCP | NLA_F_NESTED, &flags.concat());
-    let mut attributes = encode(CTA_PROTOINFO | NLA_F_NESTED, &tcp);
-    if seconds > 0 {
-        attributes.extend(encode(CTA_TIMEOUT, &seconds.to_be_bytes()));
+/// Turns off the checks of sequence numbers for an established TCP connection, and gives it the whole timeout
+pub(super) fn ignore_window(socket: &Nfnetlink, connection: &Connection) -> io::Result<()> {
+    let tuple = encode(CTA_TUPLE_ORIG | NLA_F_NESTED, &connection.tuple());
+    let mut assumed = Timeout::Established;
+    // If the connection has ended meanwhile, its entry must not keep that timeout. It has only a few states left.
+    loop {
+        let correction = Correction {
+            state: None,
+            left: Some(assumed.read()),
+            drops_expectations: true,
+        };
+        let request = [tuple.clone(), correction.encode(IP_CT_TCP_FLAG_BE_LIBERAL)].concat();
+        socket.ask(CT_NEW, NLM_F_ACK, &request, |_none| {})?;
+        match find(socket, &tuple)?.map(|entry| Standing::of(&entry).state) {
+            Some(state) if state > assumed => assumed = state,
+            Some(_) | None => return Ok(()),
+        }
     }
-    attributes
 }

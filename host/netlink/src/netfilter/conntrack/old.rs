@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use nix::errno::Errno;
 use rtnetlink::packet_core::{NLA_F_NESTED, NLM_F_ACK, NLM_F_CREATE, NLM_F_EXCL};
 
-use super::gaps::{is_established, is_plain, without_window};
+use super::gaps::{ignore_window, is_established, is_plain};
 use super::{
     CT_DELETE, CT_NEW, CTA_PROTOINFO, CTA_PROTOINFO_TCP, CTA_PROTOINFO_TCP_FLAGS, CTA_PROTOINFO_TCP_STATE,
     CTA_STATUS, CTA_TIMEOUT, CTA_TUPLE_ORIG, CTA_TUPLE_REPLY, Connection, IP_CT_TCP_FLAG_BE_LIBERAL,
@@ -56,16 +56,7 @@ impl OldConnections {
                 return Ok(false);
             }
             if is_plain(&entry) && is_established(&entry) {
-                self.socket_for(client).ask(
-                    CT_NEW,
-                    NLM_F_ACK,
-                    &[
-                        tuple,
-                        without_window(setting("netfilter/nf_conntrack_tcp_timeout_established")),
-                    ]
-                    .concat(),
-                    |_none| {},
-                )?;
+                ignore_window(self.socket_for(client), &connection)?;
             }
             return Ok(true);
         }

@@ -7,13 +7,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use lab::judge::chatter::Protocol::{Tcp, Udp};
 use lab::judge::pool::{Pool, Shape};
-use lab::parallel::at_once;
 use lab::topology::{Host, Lab};
 use lab::wait::{Look, PATIENCE, wait_for, wait_until};
 use socket2::{Domain, SockRef, Socket, Type};
 
 use super::all_hold;
-use super::stage::{SERVICES, Stage, WHEN_BUSY};
+use super::stage::{SERVICES, Stage};
 use super::ways::forwarded;
 
 /// Seconds for which conntrack keeps a connection with data that seems unacknowledged
@@ -22,9 +21,6 @@ const SHORT_TIMEOUT: u32 = 300;
 /// Seconds for which it keeps an exchange of datagrams that it does not take for a stream
 const DATAGRAM_TIMEOUT: u32 = 30;
 
-/// Connections of a step whose outcome depends on which segments are judged
-const SAMPLES: usize = 16;
-
 /// The type of service that MySQL sets after the handshake
 const THROUGHPUT: u32 = 8;
 
@@ -32,22 +28,23 @@ const THROUGHPUT: u32 = 8;
 const REQUESTS: u64 = 200;
 const REQUEST_BYTES: usize = 500;
 
-/// More than the buffer of a receiver takes, and less than both buffers
-const UPLOAD_BYTES: usize = 200_000;
-
 /// Time after the end of a connection in which weaved looks at it again
 const AFTERMATH: Duration = Duration::from_secs(12);
 
 pub(super) fn act(lab: &mut Lab) -> Result<()> {
     let stage = Stage::create(lab, true)?;
+    // The next process makes the corrections that a killed one owes, even one that does not accelerate.
+    let kill_and_launch = |host: &Host| {
+        host.kill_weaved()?;
+        host.launch(&stage.launch.clone().flag("--accelerator=off"))?;
+        Ok(())
+    };
     all_hold([
         stage.reused_port().context("reused port"),
         stage.closed_connections().context("closed connections"),
-        stage.reset_uploads().context("reset uploads"),
-        stage.full_windows().context("full windows"),
         stage.short_udp_streams().context("short UDP streams"),
         stage.idle_pools_outlive(Host::stop).context("stop"),
-        stage.idle_pools_outlive(Host::kill_weaved).context("kill -9"),
+        stage.idle_pools_outlive(kill_and_launch).context("kill -9"),
     ])
 }
 
@@ -91,54 +88,6 @@ impl Stage {
         Ok(())
     }
 
-    /// After a reset, the next connection from the same port is translated anew, by the present rules
-    fn reset_uploads(&self) -> Result<()> {
-        let listener = self.listen()?;
-        let connections = self.samples(&listener)?;
-        for _round in 0..100 {
-            for [client, server] in &connections {
-                transfer(client, server, 20)?;
-            }
-            std::thread::sleep(Duration::from_millis(10));
-        }
-        for [client, _server] in connections {
-            SockRef::from(&client).set_linger(Some(Duration::ZERO))?;
-            drop(client);
-        }
-        let port = listener.local_addr()?.port();
-        let list = format!("conntrack -L -p tcp --dport {port} --state ESTABLISHED");
-        // The entries would end by themselves after ten seconds.
-        wait_until("conntrack has closed them", WHEN_BUSY, || {
-            Ok(self.sites[0].host.sh(&list)?.is_empty())
-        })
-        .map(drop)
-    }
-
-    /// Conntrack shortens the timeout while the last window that it has seen is zero
-    fn full_windows(&self) -> Result<()> {
-        let listener = self.listen()?;
-        let connections = self.samples(&listener)?;
-        at_once(&connections, |[client, server]| {
-            SockRef::from(client).set_send_buffer_size(UPLOAD_BYTES)?;
-            let [mut client, mut server] = [client, server];
-            for part in vec![0; UPLOAD_BYTES].chunks(1000) {
-                client.write_all(part)?;
-                std::thread::sleep(Duration::from_millis(1));
-            }
-            std::thread::sleep(Duration::from_secs(3));
-            server.read_exact(&mut vec![0; UPLOAD_BYTES])?;
-            for _request in 0..30 {
-                transfer(client, server, REQUEST_BYTES)?;
-                transfer(server, client, REQUEST_BYTES)?;
-                std::thread::sleep(Duration::from_millis(100));
-            }
-            Ok(())
-        })?;
-        let port = listener.local_addr()?.port();
-        let look = || outlast(&self.sites[0].host, "tcp", port, SHORT_TIMEOUT).map(Look::Done);
-        wait_for("the idle connections have the long timeout", WHEN_BUSY, look).map(drop)
-    }
-
     /// Conntrack knows a stream by a datagram that it sees more than two seconds after the first
     fn short_udp_streams(&self) -> Result<()> {
         let pool = self.pool(SERVICES[1].into(), Shape::slow(Udp))?;
@@ -152,10 +101,6 @@ impl Stage {
         )
     }
 
-    fn samples(&self, listener: &TcpListener) -> Result<Vec<[TcpStream; 2]>> {
-        (0..SAMPLES).map(|_number| self.connect(listener, 0)).collect()
-    }
-
     pub(super) fn listen(&self) -> Result<TcpListener> {
         let far = &self.sites[1];
         far.container
@@ -164,7 +109,7 @@ impl Stage {
     }
 
     /// Connects from a port to a Service; returns the client and the server
-    fn connect(&self, listener: &TcpListener, source: u16) -> Result<[TcpStream; 2]> {
+    pub(super) fn connect(&self, listener: &TcpListener, source: u16) -> Result<[TcpStream; 2]> {
         let near = &self.sites[0];
         let service = SocketAddr::from((SERVICES[1], listener.local_addr()?.port()));
         let socket = near
@@ -204,7 +149,7 @@ impl Stage {
         Ok([client, server])
     }
 
-    fn idle_pools_outlive(&self, end: fn(&Host) -> Result<()>) -> Result<()> {
+    fn idle_pools_outlive(&self, end: impl Fn(&Host) -> Result<()>) -> Result<()> {
         let host = &self.sites[0].host;
         let one_way = Shape {
             has_replies: false,
@@ -226,18 +171,21 @@ impl Stage {
         running.passes(3)?;
         end(host)?;
         running.passes(10)?;
-        let timeouts = all_hold(
-            idle.iter()
-                .map(|pool| outlast(host, "tcp", pool.destination.port(), SHORT_TIMEOUT)),
-        );
+        let is_kept = |pool: &Pool| outlast(host, "tcp", pool.destination.port(), SHORT_TIMEOUT);
+        let timeouts = wait_for("they have the long timeout", PATIENCE, || {
+            all_hold(idle.iter().map(is_kept)).map(Look::Done)
+        });
         idle.iter().try_for_each(Pool::last_round)?;
-        host.launch(&self.launch)?;
+        if host.status().is_ok() {
+            host.stop()?;
+        }
+        host.launch(&self.launch.clone().flag("--accelerator=on"))?;
         self.wait_skipped(&pools[..1])?;
-        running.drain().and(timeouts)
+        running.drain().and(timeouts.map(drop))
     }
 }
 
-fn transfer(mut from: &TcpStream, mut to: &TcpStream, bytes: usize) -> Result<()> {
+pub(super) fn transfer(mut from: &TcpStream, mut to: &TcpStream, bytes: usize) -> Result<()> {
     from.write_all(&vec![0; bytes])?;
     Ok(to.read_exact(&mut vec![0; bytes])?)
 }

@@ -1,10 +1,12 @@
 //! The accelerator, judged by packets and by counters of the kernel: what it skips, and that nothing else changes.
 
 mod capacity;
+mod cards;
 mod changes;
 mod endings;
 mod hashes;
 mod ipsec;
+mod lives;
 mod load;
 mod obstacles;
 mod others;
@@ -15,8 +17,7 @@ mod ways;
 mod wire;
 
 use std::io::{ErrorKind, Read as _, Write as _};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
-use std::time::Duration;
+use std::net::SocketAddr;
 
 use anyhow::{Context as _, Result, ensure};
 use lab::judge::chatter::{Chatter, EchoServer, Protocol};
@@ -28,7 +29,6 @@ use lab::site::Site;
 use lab::topology::{Container, Lab};
 use lab::wait::wait_until;
 use lab::weave::{Launch, MEETING};
-use socket2::{Domain, Socket, Type};
 
 use self::stage::{Card, Flows, PORT, SERVICES, Stage};
 use crate::scenario::{Scenario, Timed, is_guest};
@@ -96,8 +96,22 @@ pub(crate) const SHORT_LEASES: Scenario = Scenario::new(
 
 pub(crate) const ENDINGS: Scenario = Scenario::new(
     "bpf-endings",
-    "a lease ends with its connection; after a stop or kill -9, idle connections have the long timeout of conntrack",
+    "a lease ends with its connection; after a stop, or kill -9 and a start, idle ones have the long timeout",
     endings::act,
+)
+.on(Kernel::Any);
+
+pub(crate) const LIVES: Scenario = Scenario::new(
+    "bpf-lives",
+    "connections with random lives and ends leave the same entries in conntrack with and without the accelerator",
+    lives::act,
+)
+.on(Kernel::Any);
+
+pub(crate) const CARDS: Scenario = Scenario::new(
+    "bpf-on-cards",
+    "a stop, a reset and a start after kill -9 leave a NIC as it was, and the queues of others stay",
+    cards::act,
 )
 .on(Kernel::Any);
 
@@ -260,7 +274,6 @@ impl Stage {
 
 fn conntrack(lab: &mut Lab) -> Result<()> {
     let stage = Stage::create(lab, true)?;
-    port_is_free_after_a_reset(&stage)?;
     let [near, far, _] = &stage.sites;
     let (mut client, mut server) = translated::connect(
         near.container.namespace(),
@@ -303,50 +316,4 @@ fn has_flow_from(site: &Site, source: SocketAddr) -> Result<bool> {
     let flows = site.host.flows()?;
     let mut connections = flows.iter().filter_map(|flow| flow.connection);
     Ok(connections.any(|connection| connection.source == source))
-}
-
-/// A busy connection to a Service ends with a reset, and the next one from its port reaches the new backend
-fn port_is_free_after_a_reset(stage: &Stage) -> Result<()> {
-    let [near, far, _] = &stage.sites;
-    let old_backend = Ipv4Addr::new(10, 32, 0, 150);
-    let change_address = |verb| {
-        let address = format!("{old_backend}/24");
-        far.container
-            .namespace()
-            .ip(&["address", verb, &address, "dev", Container::INTERFACE])
-    };
-    change_address("add")?;
-    stage.point_service_to(old_backend)?;
-    let listener = far
-        .container
-        .namespace()
-        .enter(|| Ok(TcpListener::bind((Ipv4Addr::UNSPECIFIED, PORT))?))?;
-    let local = SocketAddr::from((near.address, 20_000));
-    let service = SocketAddr::from((SERVICES[1], PORT));
-    let connect = || {
-        let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
-        socket.bind(&local.into())?;
-        socket.set_linger(Some(Duration::ZERO))?;
-        socket.connect_timeout(&service.into(), MEETING)?;
-        Ok(TcpStream::from(socket))
-    };
-    let client = near.container.namespace().enter(connect)?;
-    let (server, _from) = listener.accept()?;
-    let talk = || {
-        for (mut from, mut to) in [(&client, &server), (&server, &client)].repeat(500) {
-            from.write_all(&[0])?;
-            to.read_exact(&mut [0])?;
-        }
-        anyhow::Ok(())
-    };
-    wait_until("the connection is accelerated", MEETING, || {
-        talk()?;
-        has_flow_from(near, local)
-    })?;
-    talk()?;
-    drop(client);
-    change_address("delete")?;
-    stage.point_service_to(far.address)?;
-    let again = near.container.namespace().enter(connect);
-    again.map(drop).context("the port still leads to the old backend")
 }

@@ -16,7 +16,7 @@ use serde_json::Value;
 use self::Obstacle::{Filter, Program, Queue, Rule};
 use super::all_hold;
 use super::pools::WARM_ROUNDS;
-use super::stage::{SERVICES, Stage};
+use super::stage::{Part, SERVICES, Stage};
 use super::ways::{counts_each, pass};
 
 /// Address of the far container that the near host routes to it
@@ -96,6 +96,7 @@ pub(super) fn act(lab: &mut Lab) -> Result<()> {
         result.and(removed).with_context(|| format!("{obstacle:?}"))
     };
     all_hold(obstacles.into_iter().map(meet))?;
+    stage.settings_hold_or_are_named(&tunnel, &to_service)?;
     stage.wait_skipped(&to_service)
 }
 
@@ -116,6 +117,20 @@ impl Stage {
             passed.context(class)?;
         }
         pools.iter().try_for_each(Pool::drain)
+    }
+
+    fn settings_hold_or_are_named(&self, tunnel: &str, pools: &[Pool]) -> Result<()> {
+        let host = &self.sites[0].host;
+        self.wait_skipped(pools)?;
+        // The usual cure for a card that breaks VXLAN
+        host.sh(&format!("ethtool -K {tunnel} tx-checksum-ip-generic off"))?;
+        self.wait_reason("offload")?;
+        pass(pools, NOTICE_ROUNDS)?;
+        counts_each(pools, 2, || Part::Tunnel.packets(host))?;
+        host.sh(&format!("ethtool -K {tunnel} tx-checksum-ip-generic on"))?;
+
+        host.namespace().sysctl("netfilter/nf_conntrack_acct", "1")?;
+        self.wait_reason("accounting")
     }
 
     fn meet(&self, obstacle: Obstacle<'_>, name: Option<&str>, to_service: &[Pool]) -> Result<()> {

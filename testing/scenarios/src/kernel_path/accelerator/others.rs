@@ -41,7 +41,7 @@ struct Change {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Sign {
     Event,
-    /// The prepared rules show that they can change without an event
+    /// The prepared rules show that they can drop single connections without an event
     Rules,
     Nothing,
 }
@@ -68,7 +68,7 @@ const DELETED_ENTRIES: Change = Change {
     ..RULE
 };
 
-const CHANGES: [Change; 9] = [
+const CHANGES: [Change; 10] = [
     RULE,
     DELETED_ENTRIES,
     Change {
@@ -107,7 +107,7 @@ const CHANGES: [Change; 9] = [
     },
     Change {
         name: "member of an ipset",
-        sign: Sign::Rules,
+        sign: Sign::Nothing,
         prepare: "ipset -exist create blocked hash:ip
                   iptables-nft -t mangle -A FORWARD -m set --match-set blocked src -j DROP",
         make: "ipset add blocked $CLIENT",
@@ -116,13 +116,20 @@ const CHANGES: [Change; 9] = [
     },
     Change {
         name: "expiring element",
-        sign: Sign::Rules,
+        sign: Sign::Nothing,
         prepare: "nft 'add set inet judge allowed { type ipv4_addr; flags timeout; }'
                   nft add element inet judge allowed { $CLIENT timeout 1h }
                   nft add rule inet judge step ip daddr $SERVER ip saddr != @allowed drop",
         make: r#"nft "flush set inet judge allowed; add element inet judge allowed { $CLIENT timeout 1500ms }"
                  sleep 1.5"#,
         undo: "nft 'flush chain inet judge step; delete set inet judge allowed'",
+        ..RULE
+    },
+    Change {
+        name: "mark of a connection",
+        sign: Sign::Rules,
+        prepare: "nft add rule inet judge step ct mark 7 drop",
+        make: "conntrack -U --orig-dst $SERVICE --mark 7",
         ..RULE
     },
 ];
@@ -137,7 +144,6 @@ const FIRST_LEGACY_RULE: Change = Change {
 
 const FURTHER_LEGACY_RULE: Change = Change {
     name: "further rule of iptables-legacy",
-    sign: Sign::Rules,
     prepare: "iptables-legacy -t mangle -A FORWARD -s 192.0.2.1 -j DROP",
     ..FIRST_LEGACY_RULE
 };

@@ -34,8 +34,8 @@ pub(crate) fn accelerates_slow_pool(
     server: &Namespace,
     address: Ipv4Addr,
 ) -> Result<()> {
-    if is_kernel_before([6, 6]) {
-        println!("the accelerator is not tried: it needs Linux 6.6");
+    if is_kernel_before([6, 1]) {
+        println!("the accelerator is not tried: it needs Linux 6.1");
         return Ok(());
     }
     prepare(host)?;

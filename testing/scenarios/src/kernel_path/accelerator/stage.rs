@@ -318,8 +318,8 @@ pub(super) fn needs_accelerator(host: &Host) -> Result<()> {
     shield_leases(host)?;
     let status = host.status()?.accelerator.context("no accelerator")?;
     ensure!(
-        status.state != AcceleratorState::Unavailable || !is_kernel_before([6, 6]),
-        Skip("the accelerator needs Linux 6.6".to_owned())
+        status.state != AcceleratorState::Unavailable || !is_kernel_before([6, 1]),
+        Skip("the accelerator needs Linux 6.1".to_owned())
     );
     Ok(())
 }
