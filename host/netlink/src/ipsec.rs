@@ -14,24 +14,34 @@ use crate::xfrm::{SourcePolicy, dump_policies};
 const XFRMA_TMPL: u16 = 5;
 const XFRMA_IF_ID: u16 = 31;
 
-/// The selectors of the policies that transform or block UDP over IPv4
+/// The policies that transform or block packets
 #[derive(Debug, Clone, Default)]
-pub struct IpsecPolicies(Vec<Selector>);
+pub struct IpsecPolicies {
+    /// The selectors of those for the host's own UDP over IPv4
+    of_datagrams: Vec<Selector>,
+    /// True if there is one for any traffic
+    has_any: bool,
+}
 
 impl IpsecPolicies {
     /// Reads those of the calling thread's namespace; blocks
     pub fn read() -> io::Result<Self> {
-        let mut selectors = Vec::new();
-        match dump_policies(|policy| selectors.extend(selector(policy))) {
+        let mut policies = Self::default();
+        match dump_policies(|policy| policies.add(policy)) {
             // The kernel has no IPsec.
             Err(error) if error.raw_os_error() == Some(libc::EPROTONOSUPPORT) => Ok(Self::default()),
-            dumped => dumped.map(|()| Self(selectors)),
+            dumped => dumped.map(|()| policies),
         }
     }
 
-    /// Returns true if there is no such policy
+    /// Returns true if there is no such policy for the host's own UDP over IPv4
     pub const fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.of_datagrams.is_empty()
+    }
+
+    /// Returns true if there is one that may apply to forwarded packets
+    pub const fn may_cover_forwarded(&self) -> bool {
+        self.has_any
     }
 
     /// Returns true if a policy selects datagrams from any port of this source to this destination
@@ -39,25 +49,33 @@ impl IpsecPolicies {
         let has_prefix = |address: Ipv4Addr, prefix: Ipv4Addr, length: u8| {
             (address.to_bits() ^ prefix.to_bits()).leading_zeros() >= length.into()
         };
-        self.0.iter().any(|selector| {
+        self.of_datagrams.iter().any(|selector| {
             has_prefix(source, selector.saddr.to_ipv4(), selector.prefixlen_s)
                 && has_prefix(*destination.ip(), selector.daddr.to_ipv4(), selector.prefixlen_d)
                 && (destination.port() ^ selector.dport) & selector.dport_mask == 0
         })
     }
-}
 
-fn selector(policy: &[u8]) -> Option<Selector> {
-    let info = UserPolicyInfo::parse(policy).ok()?;
-    let has = |kind| attribute(policy.get(XFRM_USER_POLICY_INFO_LEN..).unwrap_or_default(), kind).is_some();
-    let has_effect = has(XFRMA_TMPL) || info.action == XFRM_POLICY_BLOCK;
-    // Higher directions are those of forwarded packets and of single sockets. A policy of an xfrm interface selects
-    // only what is routed through that device, which is no card.
-    let is_for_host = info.direction < XFRM_POLICY_FWD && !has(XFRMA_IF_ID);
-    let is_for_udp = i32::from(info.selector.family) == libc::AF_INET
-        && [0, libc::IPPROTO_UDP].contains(&info.selector.proto.into());
-    let is_foreign = SourcePolicy::decode(policy).is_none();
-    (has_effect && is_for_host && is_for_udp && is_foreign).then_some(info.selector)
+    fn add(&mut self, policy: &[u8]) {
+        let Ok(info) = UserPolicyInfo::parse(policy) else {
+            return;
+        };
+        let has =
+            |kind| attribute(policy.get(XFRM_USER_POLICY_INFO_LEN..).unwrap_or_default(), kind).is_some();
+        let has_effect = has(XFRMA_TMPL) || info.action == XFRM_POLICY_BLOCK;
+        // Higher directions are those of single sockets. A policy of an xfrm interface selects only what is routed
+        // through that device, which is no card.
+        let is_for_cards = info.direction <= XFRM_POLICY_FWD && !has(XFRMA_IF_ID);
+        if !has_effect || !is_for_cards || SourcePolicy::decode(policy).is_some() {
+            return;
+        }
+        self.has_any = true;
+        let is_for_udp = i32::from(info.selector.family) == libc::AF_INET
+            && [0, libc::IPPROTO_UDP].contains(&info.selector.proto.into());
+        if is_for_udp && info.direction < XFRM_POLICY_FWD {
+            self.of_datagrams.push(info.selector);
+        }
+    }
 }
 
 #[cfg(test)]
@@ -75,6 +93,7 @@ mod tests {
                 source: Ipv4Addr::UNSPECIFIED.into(),
             };
             own.add().unwrap();
+            assert!(!IpsecPolicies::read().unwrap().may_cover_forwarded());
             let cases = [
                 ("dir out tmpl proto esp", true),
                 ("proto udp dport 6784 dir in tmpl proto esp", true),
@@ -101,6 +120,7 @@ mod tests {
                     is_covered,
                     "{policy}"
                 );
+                assert!(policies.may_cover_forwarded());
                 assert!(!policies.cover([10, 0, 0, 2].into(), destination), "{policy}");
             }
         });

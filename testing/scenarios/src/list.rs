@@ -273,6 +273,7 @@ const DATAPATH: &[Scenario] = &[
     kernel_path::accelerator::ENDINGS,
     kernel_path::accelerator::LIVES,
     kernel_path::accelerator::CARDS,
+    kernel_path::accelerator::OUTSIDE,
     kernel_path::accelerator::HASHES,
     kernel_path::accelerator::IPSEC,
     crate::policies::agreement::SAMPLE,

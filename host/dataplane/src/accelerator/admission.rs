@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use link::accelerator::{Hop, Report, Reports};
+use link::accelerator::{Flow, Hop, Report, Reports};
 
 use super::flows::Nominee;
 use super::limits::Limit;
@@ -77,7 +77,8 @@ async fn answer(running: &Arc<Running>, reports: Vec<Report>) -> anyhow::Result<
             .backend
             .known_stations(nominees.iter().map(station).collect())
             .await?;
-        nominees.retain(|nominee| nominee.flow.is_relayed() || known.contains(&station(nominee)));
+        let is_to_port = |flow: &Flow| !flow.is_relayed() && !flow.is_to_outside();
+        nominees.retain(|nominee| !is_to_port(&nominee.flow) || known.contains(&station(nominee)));
         let limits = running.with_flows(move |flows| flows.admit(&nominees)).await?;
         lock(&running.limits).note(limits, Instant::now());
     }

@@ -1,4 +1,4 @@
-//! The devices that should have the programs: active ports and tunnels, and the cards that serve those tunnels.
+//! The devices that should have the programs: active ports, and with them the active tunnels and cards.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -91,7 +91,7 @@ impl Selection {
         if !chosen.iter().any(|device| device.role == Role::Port) {
             return Ok(Vec::new());
         }
-        if config.accelerates_cards && chosen.iter().any(|device| device.role == Role::Tunnel) {
+        if config.accelerates_cards {
             let mut cards = links.outward(&[config.name.clone(), config.tap.clone()]).await?;
             // The packet filter would see the device of a VRF in place of its cards.
             cards.retain(|card| card.master.is_none());

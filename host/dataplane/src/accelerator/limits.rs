@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use link::accelerator::FlowTable;
 use model::IfName;
-use netfilter::shortcuts::{Demand, Obstacle};
+use netfilter::shortcuts::{Demand, Obstacle, Way};
 
 /// Time for which a refusal is mentioned
 const REMEMBERED: Duration = Duration::from_secs(60);
@@ -22,6 +22,7 @@ pub(super) enum Limit {
     NoCard,
     SparedCards,
     Ipsec,
+    IpsecOutside,
     TooManyFlows,
     TooManyHops,
     Relay,
@@ -86,6 +87,10 @@ impl fmt::Display for Limit {
             Self::NoChecksumOffload(device) => write!(f, "{device} has its checksum offload turned off"),
             Self::NoCard => write!(f, "the underlay is not IPv4 over Ethernet"),
             Self::Ipsec => write!(f, "an IPsec policy covers the way to a neighbor"),
+            Self::IpsecOutside => write!(
+                f,
+                "the host has policies of IPsec, which may cover traffic with the outside"
+            ),
             Self::TooManyFlows => write!(f, "the table is full with {} flows", FlowTable::CAPACITY),
             Self::TooManyHops => write!(f, "the table of neighbors is full"),
             Self::Relay => write!(f, "this host relays frames of others"),
@@ -97,10 +102,16 @@ impl fmt::Display for Limit {
                 "conntrack has no events for a connection, so its leases last 10 ms \
                  (with the sysctl net.netfilter.nf_conntrack_events=1, all later connections have them)"
             ),
-            Self::Rule(rule) if rule.demand == Demand::ShortLeases => {
-                write!(f, "{rule}, so leases last 10 ms")
+            Self::Rule(rule) => {
+                write!(f, "{rule}")?;
+                if rule.way == Way::Outside {
+                    write!(f, " (only for traffic with the outside)")?;
+                }
+                match rule.demand {
+                    Demand::ShortLeases => write!(f, ", so leases last 10 ms"),
+                    Demand::EachPacket => Ok(()),
+                }
             }
-            Self::Rule(rule) => write!(f, "{rule}"),
             Self::ForeignProgram(device) => write!(f, "{device} has a BPF program of another tool"),
             Self::TrafficControl(device) => {
                 write!(f, "{device} has a filter or a queue of tc, or a program of XDP")

@@ -35,9 +35,11 @@ impl Listing {
             let key = flow.key();
             let state = flow.state();
             let view = || view(&key, &state, &names, counts_judged);
-            listed.extend(view());
-            // A frame that the host routes crosses the switch twice, between two pairs of stations.
-            if self == Self::Pairs && state.route.source != key.source {
+            if self == Self::Flows || !flow.is_from_outside() {
+                listed.extend(view());
+            }
+            // A frame that the host routes crosses the switch twice, unless it comes from a card or goes to one.
+            if self == Self::Pairs && state.route.source != key.source && !flow.is_to_outside() {
                 let macs = [state.route.source, state.route.destination];
                 listed.extend(view().map(|flow| AcceleratedFlow { macs, ..flow }));
             }

@@ -37,6 +37,8 @@ pub(super) struct Review<'a> {
     selection: Selection,
     devices: BTreeMap<Device, Findings>,
     rules: Option<Arc<RuleSurvey>>,
+    /// True if an IPsec policy may cover traffic with the outside
+    has_ipsec: bool,
     /// Events that no complete round has handled
     changes: Changes,
 }
@@ -61,6 +63,7 @@ impl<'a> Review<'a> {
             selection,
             devices: BTreeMap::new(),
             rules: None,
+            has_ipsec: false,
             changes,
         }
     }
@@ -116,6 +119,7 @@ impl<'a> Review<'a> {
         let survey = self.read_rules().await?;
         if self.changes.ipsec {
             let policies = spawn_blocking(IpsecPolicies::read).await??;
+            self.has_ipsec = policies.may_cover_forwarded();
             lock(&self.running.hops).set_ipsec(policies)?;
         }
         self.read_devices(survey.obstacles()).await?;
@@ -242,6 +246,10 @@ impl<'a> Review<'a> {
         if any(Role::Switch, |found| found.limit.is_none()) {
             conditions.routed_life = life(Way::Routed, LONG_LEASE);
         }
+        // A card that encrypts by itself shows plain packets, and one that IPsec has decrypted looks like a forged one.
+        if !self.has_ipsec {
+            conditions.outside_life = life(Way::Outside, LONG_LEASE).min(conditions.routed_life);
+        }
         conditions.switch_device = self.running.context.switch();
         conditions.serves_only_busy = is_short;
         conditions.coarsens_hashes = [Role::Switch, Role::Tunnel]
@@ -260,6 +268,7 @@ impl<'a> Review<'a> {
                 false => Limit::SparedCards,
             });
         }
+        limits.extend((self.has_ipsec && has(Role::Card)).then_some(Limit::IpsecOutside));
         limits.extend(accounts_connections().then_some(Limit::Accounting));
         let mut cards = self
             .devices

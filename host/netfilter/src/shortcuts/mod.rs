@@ -86,7 +86,16 @@ impl RuleSurvey {
                 continue;
             }
             let programs = ProgramSurvey::read(&traffic, &mut findings);
-            let obstacles = findings.obstacles.into_iter().collect();
+            let is_repeated = |obstacle: &Obstacle| {
+                let mut routed = obstacle.clone();
+                routed.way = Way::Routed;
+                obstacle.way == Way::Outside && findings.obstacles.contains(&routed)
+            };
+            let distinct = findings
+                .obstacles
+                .iter()
+                .filter(|obstacle| !is_repeated(obstacle));
+            let obstacles = distinct.cloned().collect();
             return Self {
                 obstacles,
                 nftables,

@@ -15,6 +15,9 @@ pub enum Way {
     Routed,
     /// The hooks of one device
     Device(IfName),
+    /// The hooks for packets that the host routes between the switch and a card; the obstacles of [`Way::Routed`] also
+    /// count for it, and are not repeated
+    Outside,
 }
 
 /// The demand of an obstacle on the accelerator

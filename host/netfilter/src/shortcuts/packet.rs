@@ -138,14 +138,20 @@ impl Traffic {
         }
         if !matches!(hook.number, NF_INET_LOCAL_IN | NF_INET_LOCAL_OUT) {
             let switch = self.device(&self.layout.switch);
-            let connections = Packet::of_connections(&self.forwarding_way(), Transport::MidstreamTcp);
-            packets.extend(connections.into_iter().map(|packet| Packet {
-                input: (hook.number != NF_INET_POST_ROUTING).then_some(switch),
-                output: (!is_arriving).then_some(switch),
-                // br_netfilter presents frames for other stations like this too.
-                link_type: Some(PACKET_HOST),
-                ..packet
-            }));
+            let mut passages = vec![(self.forwarding_way(), switch, switch)];
+            for card in self.layout.cards.iter().map(|card| self.device(card)) {
+                passages.extend([(Way::Outside, card, switch), (Way::Outside, switch, card)]);
+            }
+            for (way, input, output) in passages {
+                let connections = Packet::of_connections(&way, Transport::MidstreamTcp);
+                packets.extend(connections.into_iter().map(|packet| Packet {
+                    input: (hook.number != NF_INET_POST_ROUTING).then_some(input),
+                    output: (!is_arriving).then_some(output),
+                    // br_netfilter presents frames for other stations like this too.
+                    link_type: Some(PACKET_HOST),
+                    ..packet
+                }));
+            }
         }
         let is_before_conntrack = matches!(hook.number, NF_INET_PRE_ROUTING | NF_INET_LOCAL_OUT)
             && hook.priority <= libc::NF_IP_PRI_CONNTRACK;
@@ -211,7 +217,9 @@ impl Traffic {
             }
             let way = Way::Device(name.clone());
             let packets = if layout.cards.contains(name) {
-                vec![self.vxlan(way, is_arriving)]
+                let mut packets = Packet::of_connections(&Way::Outside, Transport::MidstreamTcp);
+                packets.push(self.vxlan(way, is_arriving));
+                packets
             } else if layout.tunnels.contains(name) {
                 // The lease for a neighbor also serves the first packets of connections.
                 Packet::of_connections(&way, Transport::AnyTcp)

@@ -28,6 +28,7 @@ fn summary(is_bridge: bool) -> String {
             Way::Tunnel => "tunnel",
             Way::Switched => "switched",
             Way::Routed => "routed",
+            Way::Outside => "outside",
             Way::Device(name) => name.as_str(),
         };
         let mark = if obstacle.demand == Demand::EachPacket {
@@ -126,7 +127,7 @@ fn finds_the_same_obstacles_with_each_variant_of_iptables() {
                 ))
             };
             // VXLAN is accelerated only over IPv4.
-            let is_compared = |way: &&str| program != "ip6tables-legacy" || way.starts_with("routed");
+            let is_compared = |way: &&str| program != "ip6tables-legacy" || !way.starts_with("tunnel");
             let compared = |ways: &str| Vec::from_iter(ways.split(' ').filter(is_compared)).join(" ");
             for [expected, rules] in cases(include_str!("cases/iptables.txt")) {
                 restore(rules);

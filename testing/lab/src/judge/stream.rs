@@ -55,8 +55,9 @@ pub fn tcp(
     (seed, length): (u64, u64),
     patience: Duration,
 ) -> Result<Duration> {
-    let listener = to.enter(|| Ok(TcpListener::bind((address, 0))?))?;
-    let far = listener.local_addr()?;
+    let listener = to.enter(|| Ok(TcpListener::bind((Ipv4Addr::UNSPECIFIED, 0))?))?;
+    // NAT may lead the address there.
+    let far = SocketAddr::from((address, listener.local_addr()?.port()));
     let begun = Instant::now();
     let (sent, arrived) = std::thread::scope(|scope| {
         let receiver = scope.spawn(|| receive(&listener, patience));

@@ -23,7 +23,8 @@ INLINE u64 flow_id(const union headers *headers, const struct packet *packet, u3
 
 INLINE u64 life_of(const struct flow *flow)
 {
-    u64 longest = flow->route.is_routed ? terms.routed_life : terms.switched_life;
+    u32 course = flow->route.course;
+    u64 longest = course == SWITCHED ? terms.switched_life : course == ROUTED ? terms.routed_life : terms.outside_life;
     return flow->life < longest ? flow->life : longest;
 }
 
@@ -70,7 +71,7 @@ INLINE int repeat(struct __sk_buff *skb, union headers *headers, const struct pa
     struct hop *hop = element(&hops, slot);
     if (!hop)
         return TCX_NEXT;
-    int is_direct = is_to_tunnel && !GET(skb, gso_size) && may_send(skb, hop, packet, now);
+    int is_direct = is_to_tunnel && !packet->is_gso && may_send(skb, hop, packet, now);
     int needs_key = is_to_tunnel && is_tunnel_shared;
     // A key has no port, and takes its other fields from a packet that the card has seen.
     int has_key = hop->route.port == vxlan_port && hop->lease.size;
@@ -158,9 +159,13 @@ INLINE void restore_hash(struct __sk_buff *skb, const struct passage *passage)
         set_hash(skb, passage->hash);
 }
 
-// Handles a frame that is about to enter the switch; `slot` is the hop by which it has come, or 0
-INLINE int enter(struct __sk_buff *skb, int is_from_tunnel, u32 slot)
+// For all but VXLAN, a card is one more port.
+enum gate { PORT, TUNNEL, CARD };
+
+// Handles a frame that is about to enter the switch or the host; `slot` is the hop by which it has come, or 0
+INLINE int enter(struct __sk_buff *skb, enum gate gate, u32 slot)
 {
+    int is_from_tunnel = gate == TUNNEL;
     union headers headers;
     if (!read_headers(skb, &headers, 0) || !is_of_flow(&headers))
         return TCX_NEXT;
@@ -199,8 +204,10 @@ INLINE int enter(struct __sk_buff *skb, int is_from_tunnel, u32 slot)
     if (passage) {
         passage->hop = slot;
         passage->report.route.is_from_tunnel = is_from_tunnel;
+        passage->report.route.course = gate == CARD ? FROM_OUTSIDE : SWITCHED;
     }
-    if (is_tunnel_shared && terms.coarsens_hashes && !packet.is_fragment) {
+    // Most packets on a card are for the host, and pass no program that would restore their hash.
+    if (gate != CARD && is_tunnel_shared && terms.coarsens_hashes && !packet.is_fragment) {
         passage = passage ?: issue_ticket(skb, KEEPS_HASH, now);
         if (passage)
             coarsen_hash(skb, &headers, &packet, passage);
@@ -209,8 +216,9 @@ INLINE int enter(struct __sk_buff *skb, int is_from_tunnel, u32 slot)
 }
 
 INLINE void report_flow(struct __sk_buff *skb, const union headers *headers, const struct packet *packet,
-                        struct passage *passage, int is_to_tunnel)
+                        struct passage *passage, enum gate gate)
 {
+    int is_to_tunnel = gate == TUNNEL;
     struct route *route = &passage->report.route;
     struct hop *arrival = element(&hops, passage->hop);
     record_pattern(&route->after, headers);
@@ -221,7 +229,9 @@ INLINE void report_flow(struct __sk_buff *skb, const union headers *headers, con
     route->is_to_tunnel = is_to_tunnel;
     route->is_translated = !matches(headers, &route->before);
     // The first word has the destination's MAC address.
-    route->is_routed = route->before.words[0] != route->after.words[0];
+    int is_routed = route->before.words[0] != route->after.words[0];
+    if (route->course != FROM_OUTSIDE)
+        route->course = gate == CARD ? TO_OUTSIDE : is_routed ? ROUTED : SWITCHED;
     passage->report.subject = NEW_FLOW;
     if (ringbuf_output(&reports, &passage->report, sizeof(passage->report), 0))
         repeat_nomination(route->id);
@@ -229,8 +239,9 @@ INLINE void report_flow(struct __sk_buff *skb, const union headers *headers, con
 
 // Records how a frame with a ticket leaves the switch; `slot` is the hop by which it goes on, or 0
 INLINE void leave(struct __sk_buff *skb, const union headers *headers, const struct packet *packet,
-                  struct passage *passage, int is_to_tunnel, u32 slot)
+                  struct passage *passage, enum gate gate, u32 slot)
 {
+    int is_to_tunnel = gate == TUNNEL;
     // A ticket survives a container that forwards the packet, and whose rules a lease would skip.
     u32 arrived_on = GET(skb, ingress_ifindex);
     if (terms.switch_device && arrived_on != passage->device && arrived_on != terms.switch_device)
@@ -242,7 +253,7 @@ INLINE void leave(struct __sk_buff *skb, const union headers *headers, const str
     if (packet->is_fragment || (is_tunnel_shared && has_tunnel && !slot))
         return;
     if (passage->purpose == NOMINATES_FLOW)
-        return report_flow(skb, headers, packet, passage, is_to_tunnel);
+        return report_flow(skb, headers, packet, passage, gate);
     struct flow *flow = map_lookup_elem(&flows, &passage->report.route.id);
     if (!flow || !flow->lease.size)
         return;
@@ -259,6 +270,7 @@ INLINE void leave(struct __sk_buff *skb, const union headers *headers, const str
             twin->passed = 0;
             return;
         }
+        flow->is_to_endpoint = gate == PORT && has_first_hop_limit(&twin->route.before, is_ipv4(headers));
     }
     if (flow->awaited != passage->ticket)
         return;

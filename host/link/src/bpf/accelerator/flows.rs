@@ -20,6 +20,10 @@ pub(super) const BPF_ANY: u64 = 0;
 const BPF_NOEXIST: u64 = 1;
 const BPF_EXIST: u64 = 2;
 
+// `enum course`
+const FROM_OUTSIDE: u8 = 2;
+const TO_OUTSIDE: u8 = 3;
+
 /// The table; it takes the memory for each flow when that is added
 #[derive(Debug)]
 pub struct FlowTable {
@@ -143,6 +147,16 @@ impl Flow {
     /// Returns true if it comes from one neighbor and goes to another
     pub const fn is_relayed(&self) -> bool {
         self.0.route.is_from_tunnel != 0 && self.0.route.is_to_tunnel != 0
+    }
+
+    /// Returns true if it arrives on a card without VXLAN
+    pub const fn is_from_outside(&self) -> bool {
+        self.0.route.course == FROM_OUTSIDE
+    }
+
+    /// Returns true if it leaves by a card without VXLAN
+    pub const fn is_to_outside(&self) -> bool {
+        self.0.route.course == TO_OUTSIDE
     }
 
     /// Returns the number of routers that it passes between its two ports

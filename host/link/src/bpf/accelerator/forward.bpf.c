@@ -9,6 +9,8 @@
 //   from_card ─► IP, filter, VXLAN ─► from_tunnel ─► switch, filter, NAT ─► to_port
 //       └─── hop ────────────────────────┴─── flow ────────────────────────────┘
 //
+// A flow to a published port begins at from_card, and one that the host masquerades ends at to_card.
+//
 // `cargo xtask lint` compiles this file and says how to replace the committed object.
 
 #include "kernel.h"
@@ -27,18 +29,23 @@
 PROGRAM int weaved_from_port(struct __sk_buff *skb)
 {
     SET(skb, tc_index, 0);
-    return enter(skb, 0, 0);
+    return enter(skb, PORT, 0);
 }
 
-PROGRAM int weaved_to_port(struct __sk_buff *skb)
+INLINE int leave_by(struct __sk_buff *skb, enum gate gate)
 {
     struct passage *passage = redeem(skb);
     union headers headers;
     if (passage && read_headers(skb, &headers, 0) && is_of_flow(&headers)) {
         struct packet packet = describe(skb, &headers, 0);
-        leave(skb, &headers, &packet, passage, 0, 0);
+        leave(skb, &headers, &packet, passage, gate, 0);
     }
     return TCX_NEXT;
+}
+
+PROGRAM int weaved_to_port(struct __sk_buff *skb)
+{
+    return leave_by(skb, PORT);
 }
 
 // A packet that the host routes keeps its ticket, and has its own hash while it is outside the switch.
@@ -70,7 +77,7 @@ PROGRAM int weaved_to_tunnel(struct __sk_buff *skb)
     struct packet packet = describe(skb, &headers, 0);
     u32 slot = find_hop(&key);
     if (passage)
-        leave(skb, &headers, &packet, passage, 1, slot);
+        leave(skb, &headers, &packet, passage, TUNNEL, slot);
     struct hop *hop = element(&hops, slot);
     if (!hop || packet.is_fragment)
         return TCX_NEXT;
@@ -89,6 +96,9 @@ PROGRAM int weaved_to_tunnel(struct __sk_buff *skb)
 
 PROGRAM int weaved_to_card(struct __sk_buff *skb)
 {
+    // A packet that a tunnel has wrapped has arrived on no device.
+    if (terms.outside_life && GET(skb, ingress_ifindex) == terms.switch_device)
+        return leave_by(skb, CARD);
     struct passage *passage = passage_of(skb);
     // The card may also serve another network, whose tickets have the same numbers.
     if (!passage || passage->purpose < NOMINATES_HOP || passage->report.hop.is_received || passage->hash != GET(skb, hash))
@@ -154,16 +164,24 @@ INLINE void ask_for_receiving(struct __sk_buff *skb, const struct packet *packet
     }
 }
 
-PROGRAM int weaved_from_card(struct __sk_buff *skb)
+// Returns true for VXLAN to the network's port, with its headers
+INLINE int is_for_tunnel(struct __sk_buff *skb, union headers *headers)
+{
+    if (!may_concern_tunnel(skb, vxlan_port) || !read_headers(skb, headers, 1))
+        return 0;
+    if (changes_route(headers))
+        route_errors++;
+    return is_vxlan(headers) && headers->outer_udp.ports[1] == BIG_ENDIAN(vxlan_port);
+}
+
+// Stands for no action: the packet is not for the tunnel
+#define PLAIN (TCX_NEXT - 1)
+
+INLINE int receive(struct __sk_buff *skb)
 {
     union headers headers;
-    if (!may_concern_tunnel(skb, vxlan_port) || GET(skb, pkt_type) != PACKET_HOST || !read_headers(skb, &headers, 1))
-        return TCX_NEXT;
-    if (!is_vxlan(&headers) || headers.outer_udp.ports[1] != BIG_ENDIAN(vxlan_port)) {
-        if (changes_route(&headers))
-            route_errors++;
-        return TCX_NEXT;
-    }
+    if (!is_for_tunnel(skb, &headers))
+        return PLAIN;
     SET(skb, tc_index, 0);
     u32 index = lane_index(&headers);
     struct lane *lane = element(&lanes, index);
@@ -185,12 +203,12 @@ PROGRAM int weaved_from_card(struct __sk_buff *skb)
     if (!hop)
         return TCX_NEXT;
     int has_lease = hop_holds(hop, &packet, now);
-    // A GSO packet would keep the type of a tunnel's, which misleads a card that it reaches later.
-    if (has_lease && !lane->in_kernel && !GET(skb, gso_size) && can_unwrap(&headers, &packet)) {
+    if (has_lease && !lane->in_kernel && can_unwrap(&headers, &packet)) {
         int is_direct = flow && flow->hop == slot && flow->route.entry == hop->exit && !has_backlog(lane) &&
                         matches(&headers, &flow->route.before) && flow_holds(flow, &packet, now);
-        u64 room = is_ipv4(&headers) ? 0 : BPF_F_ADJ_ROOM_DECAP_L3_IPV6;
-        if ((is_direct || !terms.serves_only_busy) && !skb_adjust_room(skb, -OUTER, BPF_ADJ_ROOM_MAC, room)) {
+        // A GSO packet may keep the type of a tunnel's, which would mislead a card that it reaches later.
+        int may_unwrap = packet.is_gso ? is_direct && flow->is_to_endpoint : is_direct || !terms.serves_only_busy;
+        if (may_unwrap && unwrap(skb, &headers, &packet)) {
             count_skipped(slot, packet.length, is_direct, 1);
             if (!is_direct)
                 return write_ethernet(skb, &headers, 0) ? enqueue(skb, lane, index, slot, hop->exit) : TCX_DROP;
@@ -205,6 +223,16 @@ PROGRAM int weaved_from_card(struct __sk_buff *skb)
     if (passage && !has_lease)
         ask_for_receiving(skb, &packet, &key, passage, now);
     return TCX_NEXT;
+}
+
+PROGRAM int weaved_from_card(struct __sk_buff *skb)
+{
+    if (GET(skb, pkt_type) != PACKET_HOST)
+        return TCX_NEXT;
+    int action = receive(skb);
+    if (action != PLAIN)
+        return action;
+    return terms.outside_life ? enter(skb, CARD, 0) : TCX_NEXT;
 }
 
 PROGRAM int weaved_from_tunnel(struct __sk_buff *skb)
@@ -230,7 +258,7 @@ PROGRAM int weaved_from_tunnel(struct __sk_buff *skb)
         // Over a veth, a ticket can come from another namespace.
         SET(skb, tc_index, 0);
     }
-    return enter(skb, 1, slot);
+    return enter(skb, TUNNEL, slot);
 }
 
 char LICENSE[] __attribute__((section("license"), used)) = "Apache-2.0";

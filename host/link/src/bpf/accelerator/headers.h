@@ -118,6 +118,13 @@ INLINE void record_pattern(struct pattern *pattern, const union headers *headers
     }
 }
 
+// Returns true if no router has forwarded the packets of a pattern, provided that they come from Linux
+INLINE int has_first_hop_limit(const struct pattern *pattern, int has_ipv4)
+{
+    const u64 *ip = &pattern->words[FIRST_IP_WORD - FIRST_INNER_WORD];
+    return (has_ipv4 ? ip[1] & 0xff : ip[0] >> 56) == 64;
+}
+
 // Returns false for a packet that is surely neither ICMP nor UDP to this port; it spares others the copy of headers
 INLINE int may_concern_tunnel(struct __sk_buff *skb, u16 port)
 {
@@ -196,9 +203,11 @@ struct packet {
     u32 length, size, payload;
     // True if the headers give the right lengths, and if the transport protocol has a checksum
     u32 is_exact, has_checksum;
+    u32 is_gso;
 };
 
-INLINE void describe_transport(struct packet *packet, const union transport *transport, u32 offset, u32 segment)
+INLINE void describe_transport(struct packet *packet, const union transport *transport, u32 offset, u32 stated_length,
+                               u32 segment)
 {
     u32 header = sizeof(struct udp);
     packet->has_checksum = 1;
@@ -209,27 +218,30 @@ INLINE void describe_transport(struct packet *packet, const union transport *tra
         packet->has_checksum = transport->udp.checksum;
         packet->is_exact &= offset + BIG_ENDIAN(transport->udp.length) == packet->length;
     }
+    packet->is_exact &= stated_length == packet->length;
+    packet->is_gso = segment;
     packet->size = segment ? offset + header + segment : packet->length;
-    packet->payload = packet->length - offset - header;
+    // A card leaves the padding of a short frame, and the header of a very long GSO packet has no length.
+    packet->payload = (segment ? packet->length : stated_length) - offset - header;
 }
 
 INLINE struct packet describe(struct __sk_buff *skb, const union headers *headers, int has_outer)
 {
-    struct packet packet = { .length = GET(skb, len) - (has_outer ? OUTER : 0) };
+    struct packet packet = { .length = GET(skb, len) - (has_outer ? OUTER : 0), .is_exact = 1 };
     if (is_ipv4(headers)) {
         packet.protocol = headers->ipv4.protocol;
         packet.ports = headers->quads[21];
         packet.ecn = headers->ipv4.tos & ECN;
         packet.is_fragment = headers->ipv4.fragment & BIG_ENDIAN(MORE_FRAGMENTS);
-        packet.is_exact = ETHERNET + BIG_ENDIAN(headers->ipv4.length) == packet.length;
-        describe_transport(&packet, &headers->after_ipv4, ETHERNET + sizeof(struct ipv4), GET(skb, gso_size));
+        describe_transport(&packet, &headers->after_ipv4, ETHERNET + sizeof(struct ipv4),
+                           ETHERNET + BIG_ENDIAN(headers->ipv4.length), GET(skb, gso_size));
     } else {
         u32 offset = ETHERNET + sizeof(struct ipv6);
         packet.protocol = headers->ipv6.protocol;
         packet.ports = headers->quads[26];
         packet.ecn = headers->ipv6.class_and_label >> 4 & ECN;
-        packet.is_exact = offset + BIG_ENDIAN(headers->ipv6.payload_length) == packet.length;
-        describe_transport(&packet, &headers->after_ipv6, offset, GET(skb, gso_size));
+        describe_transport(&packet, &headers->after_ipv6, offset, offset + BIG_ENDIAN(headers->ipv6.payload_length),
+                           GET(skb, gso_size));
     }
     return packet;
 }
@@ -301,7 +313,8 @@ INLINE void complete_outer(union headers *headers, const struct packet *packet)
 
 // Returns true if the kernel would only remove the outer headers of this packet
 //
-// A wrong payload fails the inner checksum in the container, just as it would have failed the outer one.
+// A wrong payload fails the inner checksum in the container, just as it would have failed the outer one. GRO has
+// checked the segments of a GSO packet, which has no checksum of its own.
 INLINE int can_unwrap(const union headers *headers, const struct packet *packet)
 {
     u32 ip_length = packet->length + OUTER - ETHERNET, outer_ecn = headers->outer_ip.tos & ECN;
@@ -309,7 +322,8 @@ INLINE int can_unwrap(const union headers *headers, const struct packet *packet)
            BIG_ENDIAN(headers->outer_ip.length) == ip_length &&
            BIG_ENDIAN(headers->outer_udp.length) == ip_length - sizeof(struct ipv4) &&
            (!outer_ecn || outer_ecn == packet->ecn) && outer_ip_sum(headers) == 0xffff &&
-           (!headers->outer_udp.checksum || (packet->has_checksum && outer_udp_sum(headers, packet) == 0xffff));
+           (!headers->outer_udp.checksum || packet->is_gso ||
+            (packet->has_checksum && outer_udp_sum(headers, packet) == 0xffff));
 }
 
 // Writes the Ethernet header, after the outer headers if there are any; returns true on success

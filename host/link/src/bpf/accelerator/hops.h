@@ -139,7 +139,7 @@ INLINE int make_room(struct __sk_buff *skb, const union headers *headers, const 
     u64 room = BPF_F_ADJ_ROOM_ENCAP_L3_IPV4 | BPF_F_ADJ_ROOM_ENCAP_L4_UDP | BPF_F_ADJ_ROOM_ENCAP_L2_ETH |
                BPF_F_ADJ_ROOM_ENCAP_L2(ETHERNET);
     // The helper cannot ask for an outer checksum in each segment of a GSO packet.
-    return !GET(skb, gso_size) && packet->is_exact && (packet->has_checksum || !outer->outer_udp.checksum) &&
+    return !packet->is_gso && packet->is_exact && (packet->has_checksum || !outer->outer_udp.checksum) &&
            (packet->size <= FITS_ANY_PATH || !may_be_fragmented(headers)) &&
            !skb_adjust_room(skb, OUTER, BPF_ADJ_ROOM_MAC, room);
 }
@@ -159,6 +159,21 @@ INLINE int send_wrapped(struct __sk_buff *skb, union headers *headers, const str
     SET(skb, queue_mapping, 0);
     set_marks(skb, &hop->at_exit);
     return redirect(hop->exit, 0);
+}
+
+// Linux has the flag since 7.3; the first refusal sets this.
+u32 lacks_decap_flag;
+
+// Removes the outer headers but for the Ethernet header; returns false, with the packet unchanged, if it cannot
+INLINE int unwrap(struct __sk_buff *skb, const union headers *headers, const struct packet *packet)
+{
+    u64 room = is_ipv4(headers) ? 0 : BPF_F_ADJ_ROOM_DECAP_L3_IPV6;
+    if (packet->is_gso)
+        room |= BPF_F_ADJ_ROOM_FIXED_GSO | (lacks_decap_flag ? 0 : BPF_F_ADJ_ROOM_DECAP_L4_UDP);
+    long error = skb_adjust_room(skb, -OUTER, BPF_ADJ_ROOM_MAC, room);
+    if (error == -EINVAL && packet->is_gso)
+        lacks_decap_flag = 1;
+    return !error;
 }
 
 // Lets a frame that takes the kernel's VXLAN get a verdict for its hop. That way has no queue, so none can overtake it.

@@ -96,7 +96,9 @@ impl HopTable {
     }
 
     pub(super) fn remote_of(&self, flow: &Flow) -> Option<RemoteEnd> {
-        self.admitted.get(&flow.0.hop).map(|(hop, _reading)| hop.remote())
+        self.admitted
+            .get(&u32::from(flow.0.hop))
+            .map(|(hop, _reading)| hop.remote())
     }
 
     /// A removed hop keeps its route, from which frames in a queue take their tunnel key

@@ -44,15 +44,18 @@ enum { BPF_MAP_TYPE_HASH = 1, BPF_MAP_TYPE_ARRAY = 2, BPF_MAP_TYPE_PERCPU_ARRAY 
 enum { BPF_F_NO_PREALLOC = 1 };
 enum { TCX_NEXT = -1, TCX_DROP = 2 };
 enum { PACKET_HOST = 0 };
+enum { EINVAL = 22 };
 enum { BPF_F_INGRESS = 1 };
 enum { BPF_F_RECOMPUTE_CSUM = 1, BPF_F_PSEUDO_HDR = 1 << 4, BPF_F_MARK_MANGLED_0 = 1 << 5 };
 enum { BPF_F_ZERO_CSUM_TX = 1 << 1, BPF_F_DONT_FRAGMENT = 1 << 2 };
 enum {
     BPF_ADJ_ROOM_MAC = 1,
+    BPF_F_ADJ_ROOM_FIXED_GSO = 1,
     BPF_F_ADJ_ROOM_ENCAP_L3_IPV4 = 1 << 1,
     BPF_F_ADJ_ROOM_ENCAP_L4_UDP = 1 << 4,
     BPF_F_ADJ_ROOM_ENCAP_L2_ETH = 1 << 6,
     BPF_F_ADJ_ROOM_DECAP_L3_IPV6 = 1 << 8,
+    BPF_F_ADJ_ROOM_DECAP_L4_UDP = 1 << 10,
 };
 #define BPF_F_ADJ_ROOM_ENCAP_L2(length) ((u64)(length) << 56)
 

@@ -11,6 +11,7 @@ pub(super) struct RawTerms {
     pub(super) hop_life: u64,
     pub(super) switched_life: u64,
     pub(super) routed_life: u64,
+    pub(super) outside_life: u64,
     pub(super) hop_epoch: u32,
     pub(super) flow_epoch: u32,
     pub(super) switch_device: u32,
@@ -87,7 +88,7 @@ pub(super) struct RawRoute {
     pub(super) is_from_tunnel: u8,
     pub(super) is_to_tunnel: u8,
     is_translated: u8,
-    is_routed: u8,
+    pub(super) course: u8,
     pub(super) before: RawPattern,
     pub(super) after: RawPattern,
 }
@@ -108,7 +109,8 @@ pub(super) struct RawFlow {
     pub(super) expiry: u64,
     pub(super) lease: RawLease,
     pub(super) tickets: [u16; 2],
-    pub(super) hop: u32,
+    pub(super) hop: u16,
+    pub(super) is_to_endpoint: u16,
     pub(super) at_exit: [u32; 2],
     pub(super) counts: [RawCount; 3],
 }

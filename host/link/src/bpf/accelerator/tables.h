@@ -30,7 +30,7 @@ struct terms {
     // Time up to which weaved vouches for the epochs. After it, the programs leave all packets alone.
     u64 deadline;
     // Longest leases in nanoseconds; 0 if the way must see each packet
-    u64 hop_life, switched_life, routed_life;
+    u64 hop_life, switched_life, routed_life, outside_life;
     u32 hop_epoch, flow_epoch;
     // Index of the host's own device on the switch; 0 if it is not known
     u32 switch_device;
@@ -89,15 +89,16 @@ struct hop {
     u64 outer[FIRST_INNER_WORD];
 };
 
+// The host itself forwards a flow to a Service, and any between the switch and a card.
+enum course { SWITCHED, ROUTED, FROM_OUTSIDE, TO_OUTSIDE };
+
 // The way of one direction of a connection through the switch
 struct route {
     // Keys of this flow, and of the one that its replies would have
     u64 id, twin;
-    // Indexes of the ports by which it enters and leaves, and of the card on which it arrives, if any
+    // Indexes of the ports or cards by which it enters and leaves, and of the card on which its VXLAN arrives, if any
     u32 entry, exit, card;
-    u8 is_from_tunnel, is_to_tunnel, is_translated;
-    // True if the host itself forwards it, as to a Service
-    u8 is_routed;
+    u8 is_from_tunnel, is_to_tunnel, is_translated, course;
     struct pattern before, after;
 };
 
@@ -120,7 +121,9 @@ struct flow {
     // Ticket of the last judged packet, and the same again once it has passed. Until then, none may overtake it.
     u16 awaited, passed;
     // Slot of its hop; 0 for none
-    u32 hop;
+    u16 hop;
+    // True if its receiver is the container at its exit, and not some machine behind that
+    u16 is_to_endpoint;
     struct marks at_exit;
     struct count counts[WAYS];
 };

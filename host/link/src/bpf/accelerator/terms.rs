@@ -28,6 +28,8 @@ pub struct Conditions {
     pub switched_life: Duration,
     /// The same for a flow that the host routes
     pub routed_life: Duration,
+    /// The same for a flow between the switch and a card
+    pub outside_life: Duration,
     /// Index of the host's own device on the switch
     pub switch_device: u32,
     /// True if only the packets of busy flows may skip anything
@@ -39,7 +41,7 @@ pub struct Conditions {
 }
 
 impl Conditions {
-    /// Returns the conditions for leases of this length in the calling thread's namespace
+    /// Returns the conditions for leases of this length, but none with the outside, in the calling thread's namespace
     pub fn lasting(life: Duration) -> Self {
         let range = fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").unwrap_or_default();
         let mut bounds = range.split_whitespace().flat_map(str::parse);
@@ -47,6 +49,7 @@ impl Conditions {
             hop_life: life,
             switched_life: life,
             routed_life: life,
+            outside_life: Duration::ZERO,
             switch_device: 0,
             serves_only_busy: false,
             coarsens_hashes: false,
@@ -71,6 +74,7 @@ impl Terms {
             hop_life: nanoseconds(conditions.hop_life),
             switched_life: nanoseconds(conditions.switched_life),
             routed_life: nanoseconds(conditions.routed_life),
+            outside_life: nanoseconds(conditions.outside_life),
             switch_device: conditions.switch_device,
             first_port,
             ports: last_port.saturating_sub(first_port),
@@ -87,6 +91,7 @@ impl Terms {
         self.next.hop_life = 0;
         self.next.switched_life = 0;
         self.next.routed_life = 0;
+        self.next.outside_life = 0;
         self.next.coarsens_hashes = 0;
         // The kernel copies the next grant without a lock, so its lives may arrive before its epochs.
         self.end_hops();

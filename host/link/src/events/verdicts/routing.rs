@@ -29,14 +29,16 @@ pub(super) const ROUTE_GROUPS: [u32; 5] = [
     libc::RTNLGRP_NEXTHOP,
 ];
 
-/// The port of each MAC address on a bridge, and the MAC address of each of the host's neighbors on the switch
+/// The port of each MAC address on a bridge, and the MAC address of each of the host's neighbors
 ///
 /// An event does not say whether its entry is new, confirmed or changed, and only the last ends leases.
 #[derive(Debug, Default)]
-pub(super) struct Stations(BTreeMap<Vec<u8>, Vec<u8>>);
+pub(super) struct Stations(BTreeMap<(u32, Vec<u8>), Vec<u8>>);
 
 /// An entry of [`Stations`]
 struct Station<'a> {
+    /// The bridge, or the device of a neighbor
+    device: u32,
     address: &'a [u8],
     /// None if the entry is removed, or not resolved
     location: Option<&'a [u8]>,
@@ -62,18 +64,19 @@ impl Stations {
 
     /// Returns true if a known station has moved or is gone
     fn update(&mut self, station: &Station<'_>) -> bool {
+        let key = (station.device, station.address.to_vec());
         match station.location {
             Some(location) => self
                 .0
-                .insert(station.address.to_vec(), location.to_vec())
+                .insert(key, location.to_vec())
                 .is_some_and(|old| old != location),
-            None => self.0.remove(station.address).is_some() && station.is_needed,
+            None => self.0.remove(&key).is_some() && station.is_needed,
         }
     }
 }
 
 impl<'a> Station<'a> {
-    /// Returns none for an entry of another device
+    /// Returns none for an entry of another bridge
     fn of(message: &Message<'a>, switch: u32) -> Option<Self> {
         let (header, attributes) = message.payload().split_at_checked(NDMSG)?;
         let device = &header[DEVICE_OFFSET..DEVICE_OFFSET + 4];
@@ -81,19 +84,20 @@ impl<'a> Station<'a> {
         let exists = message.kind == libc::RTM_NEWNEIGH;
         if i32::from(header[0]) == libc::AF_BRIDGE {
             let station = Self {
+                device: switch,
                 address: mac?,
                 location: exists.then_some(device),
                 is_needed: true,
             };
             return (attribute(attributes, NDA_MASTER)? == switch.to_ne_bytes()).then_some(station);
         }
-        let station = Self {
+        Some(Self {
+            device: word(device, 0)?,
             address: attribute(attributes, libc::NDA_DST)?,
             location: mac.filter(|_mac| exists),
             // The kernel itself removes only neighbors that no judged packet has used for long.
             is_needed: exists || word(message.bytes, SENDER_OFFSET as usize) != Some(0),
-        };
-        (device == switch.to_ne_bytes()).then_some(station)
+        })
     }
 }
 
@@ -113,13 +117,17 @@ pub(super) fn note_devices(
         let device = word(payload, DEVICE_OFFSET).unwrap_or_default();
         let attribute = |header: usize, kind| attribute(payload.get(header..)?, kind);
         match message.kind {
-            libc::RTM_NEWNEIGH | libc::RTM_DELNEIGH => match Station::of(&message, watched.switch) {
-                Some(station) => {
-                    changes.flows |= stations.as_mut().is_none_or(|known| known.update(&station))
+            libc::RTM_NEWNEIGH | libc::RTM_DELNEIGH => {
+                let station = Station::of(&message, watched.switch);
+                if let Some(station) = &station {
+                    // All neighbors are known, since any card may be watched next.
+                    let has_moved = stations.as_mut().is_none_or(|known| known.update(station));
+                    changes.flows |= has_moved && is_watched(station.device);
                 }
-                // There are few hops, so they are not worth a table of the underlay's neighbors.
-                None => changes.hops |= is_watched(device),
-            },
+                // There are few hops, so any event of a card or a tunnel may end them.
+                let is_on_switch = station.is_some_and(|station| station.device == watched.switch);
+                changes.hops |= !is_on_switch && is_watched(device);
+            }
             libc::RTM_NEWNETCONF | RTM_DELNETCONF => {
                 let device = attribute(NETCONFMSG, NETCONFA_IFINDEX).and_then(|index| word(index, 0));
                 if device.is_none_or(|index| index == ALL_DEVICES || is_watched(index)) {

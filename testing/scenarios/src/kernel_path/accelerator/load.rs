@@ -8,6 +8,7 @@ use anyhow::{Result, ensure};
 use lab::judge::stream;
 use lab::parallel::at_once;
 use lab::topology::Lab;
+use lab::wait::{Look, PATIENCE, wait_for};
 use lab::weave::MEETING;
 use nix::sched::{CpuSet, sched_setaffinity};
 use nix::sys::socket::{setsockopt, sockopt};
@@ -36,6 +37,8 @@ const STREAM: u64 = 32 << 20;
 pub(super) fn act(lab: &mut Lab) -> Result<()> {
     let stage = Stage::create(lab, true)?;
     let [near, far, _] = &stage.sites;
+    stage.wait_skipped(&stage.service_pools()?)?;
+    streams_skip_the_far_tunnel(&stage)?;
     let cpus = std::thread::available_parallelism()?.get();
     // With GRO and without TSO, a veth pair segments and merges packets as a card does.
     for offloads in [
@@ -57,6 +60,27 @@ pub(super) fn act(lab: &mut Lab) -> Result<()> {
             }
         };
         at_once(&[0, 1, 2], load)?;
+    }
+    Ok(())
+}
+
+/// Long segments skip the tunnel of the receiver, unless its container may pass them on
+fn streams_skip_the_far_tunnel(stage: &Stage) -> Result<()> {
+    let [near, far, _] = &stage.sites;
+    let [from, to] = [near, far].map(|site| site.container.namespace());
+    // The answers of a machine behind a router have lost one.
+    for (hop_limit, is_skipped) in [("63", false), ("64", true)] {
+        to.sysctl("ipv4/ip_default_ttl", hop_limit)?;
+        wait_for("the stream takes its way", PATIENCE, || {
+            let read = || at_once(&stage.members(), |host| Part::Tunnel.packets(host));
+            let before = read()?;
+            stream::tcp(from, to, far.address, (0, 4 * STREAM), MEETING)?;
+            let after = read()?;
+            let [sent, received] = [0, 1].map(|host| after[host] - before[host]);
+            let finding = format!("with a TTL of {hop_limit}, the tunnels saw {sent} and {received} packets");
+            ensure!((2 * received < sent) == is_skipped, finding);
+            Ok(Look::Done(()))
+        })?;
     }
     Ok(())
 }

@@ -10,6 +10,7 @@ mod lives;
 mod load;
 mod obstacles;
 mod others;
+mod outside;
 mod pools;
 pub(crate) mod share;
 mod stage;
@@ -114,6 +115,14 @@ pub(crate) const CARDS: Scenario = Scenario::new(
     cards::act,
 )
 .on(Kernel::Any);
+
+pub(crate) const OUTSIDE: Scenario = Scenario::new(
+    "bpf-outside",
+    "published ports, NodePorts and masquerading skip the host's filter only while that accepts them",
+    outside::act,
+)
+.on(Kernel::Any)
+.timed(Timed::InAll);
 
 pub(crate) const HASHES: Scenario = Scenario::new(
     "bpf-hashes",

@@ -32,7 +32,7 @@ pub(super) const WHEN_BUSY: Duration = Duration::from_secs(3);
 pub(super) const PORT: u16 = 7000;
 
 /// Address of the near host on the network
-const GATEWAY: Ipv4Addr = Ipv4Addr::new(10, 32, 0, 100);
+pub(super) const GATEWAY: Ipv4Addr = Ipv4Addr::new(10, 32, 0, 100);
 
 /// Addresses that the near host translates to the far container, by iptables and, also for IPv6, by nftables
 pub(super) const SERVICES: [Ipv4Addr; 2] = [Ipv4Addr::new(10, 96, 0, 1), Ipv4Addr::new(10, 96, 0, 2)];
@@ -208,7 +208,9 @@ impl Stage {
         wait_for(&format!("check names {word}"), MEETING, || {
             let verdict = self.check()?;
             ensure!(
-                verdict.split([' ', ',', ';', ':']).any(|found| found == word),
+                verdict
+                    .split([' ', ',', ';', ':', ')'])
+                    .any(|found| found == word),
                 verdict
             );
             Ok(Look::Done(()))
