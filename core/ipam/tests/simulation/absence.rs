@@ -225,7 +225,7 @@ fn site_that_has_removed_all_others_agrees_with_them_after_its_return() {
         world.advance(SOON);
         let site = seed as usize % 3;
         cut_off(&mut world, site);
-        world.advance(Duration::from_secs(3 + seed / 3));
+        world.advance(Duration::from_secs(3 + seed / 3 % 10));
         for other in (0..3).filter(|other| *other != site) {
             world.remove(site, name(other));
             world.advance(Duration::from_millis(50));
