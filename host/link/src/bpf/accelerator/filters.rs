@@ -85,10 +85,12 @@ impl Filters {
     pub(super) fn program(&mut self, hook: Hook) -> io::Result<Option<u32>> {
         let filters = self.of_hook(hook)?;
         let own = filters.iter().filter(|filter| self.is_own(filter));
-        Ok(own.flat_map(options).find_map(|option| match option {
-            TcFilterBpfOption::ProgId(id) => Some(*id),
-            _ => None,
-        }))
+        for option in own.flat_map(options) {
+            if let TcFilterBpfOption::ProgId(id) = option {
+                return Ok(Some(*id));
+            }
+        }
+        Ok(None)
     }
 
     /// Removes both filters, and the queue if weaved has added it and nobody else uses it
@@ -162,13 +164,17 @@ impl Filters {
 }
 
 fn options(filter: &TcMessage) -> impl Iterator<Item = &TcFilterBpfOption> {
-    let lists = filter.attributes.iter().filter_map(|attribute| match attribute {
-        TcAttribute::Options(options) => Some(options),
-        _ => None,
+    let lists = filter.attributes.iter().filter_map(|attribute| {
+        let TcAttribute::Options(options) = attribute else {
+            return None;
+        };
+        Some(options)
     });
-    lists.flatten().filter_map(|option| match option {
-        TcOption::Bpf(option) => Some(option),
-        _ => None,
+    lists.flatten().filter_map(|option| {
+        let TcOption::Bpf(option) = option else {
+            return None;
+        };
+        Some(option)
     })
 }
 

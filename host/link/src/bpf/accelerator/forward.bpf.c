@@ -208,7 +208,7 @@ INLINE int receive(struct __sk_buff *skb)
                         matches(&headers, &flow->route.before) && flow_holds(flow, &packet, now);
         // A GSO packet may keep the type of a tunnel's, which would mislead a card that it reaches later.
         int may_unwrap = packet.is_gso ? is_direct && flow->is_to_endpoint : is_direct || !terms.serves_only_busy;
-        if (may_unwrap && unwrap(skb, &headers, &packet)) {
+        if (may_unwrap && unwrap(skb, &headers, &packet, is_direct && flow->route.course == TO_OUTSIDE)) {
             count_skipped(slot, packet.length, is_direct, 1);
             if (!is_direct)
                 return write_ethernet(skb, &headers, 0) ? enqueue(skb, lane, index, slot, hop->exit) : TCX_DROP;

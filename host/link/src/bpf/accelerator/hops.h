@@ -161,18 +161,21 @@ INLINE int send_wrapped(struct __sk_buff *skb, union headers *headers, const str
     return redirect(hop->exit, 0);
 }
 
-// Linux has the flag since 7.3; the first refusal sets this.
-u32 lacks_decap_flag;
+// The flags that the kernel has refused: it has that for IPv6 since Linux 6.3, and that for UDP since 7.3
+u32 unknown_flags;
 
 // Removes the outer headers but for the Ethernet header; returns false, with the packet unchanged, if it cannot
-INLINE int unwrap(struct __sk_buff *skb, const union headers *headers, const struct packet *packet)
+INLINE int unwrap(struct __sk_buff *skb, const union headers *headers, const struct packet *packet, int is_to_card)
 {
-    u64 room = is_ipv4(headers) ? 0 : BPF_F_ADJ_ROOM_DECAP_L3_IPV6;
-    if (packet->is_gso)
-        room |= BPF_F_ADJ_ROOM_FIXED_GSO | (lacks_decap_flag ? 0 : BPF_F_ADJ_ROOM_DECAP_L4_UDP);
-    long error = skb_adjust_room(skb, -OUTER, BPF_ADJ_ROOM_MAC, room);
-    if (error == -EINVAL && packet->is_gso)
-        lacks_decap_flag = 1;
+    u32 for_ipv6 = is_ipv4(headers) ? 0 : BPF_F_ADJ_ROOM_DECAP_L3_IPV6;
+    u32 for_gso = packet->is_gso ? BPF_F_ADJ_ROOM_FIXED_GSO | BPF_F_ADJ_ROOM_DECAP_L4_UDP : 0;
+    // Without its flag, the packet counts as IPv4 until a device receives it. Only offloads would notice.
+    if (for_ipv6 & unknown_flags && (packet->is_gso || is_to_card))
+        return 0;
+    u32 flags = (for_ipv6 | for_gso) & ~unknown_flags;
+    long error = skb_adjust_room(skb, -OUTER, BPF_ADJ_ROOM_MAC, flags);
+    if (error == -EINVAL)
+        unknown_flags |= flags & BPF_F_ADJ_ROOM_DECAP_L4_UDP ?: for_ipv6;
     return !error;
 }
 
