@@ -94,7 +94,12 @@ impl Flows {
                     limits.insert(Limit::TooManyFlows);
                     break;
                 }
-                Err(error) => return Err(error),
+                // The kernel refills the memory for a table only after a delay. A flow that stayed reserved would
+                // cause no report until a sweep.
+                Err(error) => {
+                    log::debug!("cannot admit a flow to the accelerator: {error}");
+                    self.postpone(&nominee.flow);
+                }
             }
         }
         Ok(limits)
