@@ -3,7 +3,7 @@
 //! Adding the programs to a device holds the kernel's lock for devices, and so does deleting a device that has them.
 //! So a container that starts and ends without much traffic never gets them.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 /// Frames in both directions together that make a device active, and the time in which they have to pass
@@ -15,7 +15,9 @@ const WINDOW: Duration = Duration::from_secs(60);
 pub(super) struct Activity {
     /// None before the first reading
     window_start: Option<Instant>,
-    devices: BTreeMap<String, Device>,
+    readings: u64,
+    /// Each with the number of the last reading that had it
+    devices: HashMap<String, (Device, u64)>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,41 +28,69 @@ enum Device {
     Active([u64; 2]),
 }
 
+impl Device {
+    const fn after(self, frames: u64, is_new_window: bool) -> Self {
+        match self {
+            Self::Quiet(start) if frames.saturating_sub(start) >= ACTIVE_FRAMES => {
+                Self::Active([start, frames])
+            }
+            Self::Quiet(_) if is_new_window => Self::Quiet(frames),
+            Self::Quiet(_) => self,
+            Self::Active([_older, last]) => Self::Active([last, frames]),
+        }
+    }
+
+    const fn is_active(self) -> bool {
+        matches!(self, Self::Active(_))
+    }
+}
+
 impl Activity {
-    /// Records the counters of all devices
-    pub(super) fn record<'a>(&mut self, counters: impl Iterator<Item = (&'a str, u64)>, now: Instant) {
+    /// Records the counters of all devices; returns true if one has become active
+    pub(super) fn record<'a>(
+        &mut self,
+        counters: impl Iterator<Item = (&'a str, u64)>,
+        now: Instant,
+    ) -> bool {
         let is_first = self.window_start.is_none();
         let is_new_window = self.window_start.is_none_or(|start| now - start >= WINDOW);
         if is_new_window {
             self.window_start = Some(now);
         }
-        let mut before = std::mem::take(&mut self.devices);
+        self.readings += 1;
+        let mut has_newcomer = false;
         for (name, frames) in counters {
-            // The frames of a device that is older than weaved may have any age.
-            let new = || (name.to_owned(), Device::Quiet(if is_first { frames } else { 0 }));
-            let (name, device) = before.remove_entry(name).unwrap_or_else(new);
-            let device = match device {
-                Device::Quiet(start) if frames.saturating_sub(start) >= ACTIVE_FRAMES => {
-                    Device::Active([start, frames])
-                }
-                Device::Active([_older, last]) => Device::Active([last, frames]),
-                Device::Quiet(_) if is_new_window => Device::Quiet(frames),
-                Device::Quiet(_) => device,
+            let Some((device, reading)) = self.devices.get_mut(name) else {
+                // The frames of a device that is older than weaved may have any age.
+                let start = if is_first { frames } else { 0 };
+                let device = Device::Quiet(start).after(frames, false);
+                has_newcomer |= device.is_active();
+                self.devices.insert(name.to_owned(), (device, self.readings));
+                continue;
             };
-            self.devices.insert(name, device);
+            let was_active = device.is_active();
+            *device = device.after(frames, is_new_window);
+            *reading = self.readings;
+            has_newcomer |= device.is_active() && !was_active;
         }
+        self.devices
+            .retain(|_name, (_device, reading)| *reading == self.readings);
+        has_newcomer
     }
 
     pub(super) fn activate(&mut self, name: &str) {
-        self.devices.insert(name.to_owned(), Device::Active([0; 2]));
+        self.devices
+            .insert(name.to_owned(), (Device::Active([0; 2]), self.readings));
     }
 
     pub(super) fn is_active(&self, name: &str) -> bool {
-        matches!(self.devices.get(name), Some(Device::Active(_)))
+        self.devices
+            .get(name)
+            .is_some_and(|(device, _reading)| device.is_active())
     }
 
     pub(super) fn is_busy(&self, name: &str) -> bool {
-        matches!(self.devices.get(name), Some(Device::Active([older, last])) if older != last)
+        matches!(self.devices.get(name), Some((Device::Active([older, last]), _reading)) if older != last)
     }
 }
 
@@ -86,5 +116,13 @@ mod tests {
         assert!(is_active_with(Some(1127), 9));
         assert!(!is_active_with(None, 9));
         assert!(is_active_with(Some(64), 9), "a new device counts from zero");
+    }
+
+    #[test]
+    fn only_a_device_that_becomes_active_is_news() {
+        let mut activity = Activity::default();
+        let now = Instant::now();
+        let news = [0, 63, 64, 1000].map(|frames| activity.record([("port", frames)].into_iter(), now));
+        assert_eq!(news, [false, false, true, false]);
     }
 }

@@ -60,14 +60,15 @@ mod tests {
     use super::*;
 
     fn value(timeout: Timeout) -> Duration {
-        Duration::from_secs(match timeout {
-            Established => 86_400,
-            CloseWait => 3600,
-            Timeout::Retransmitted => 400,
-            Timeout::Unacknowledged => 300,
-            Closed => 10,
-            _ => 120,
-        })
+        let settings = [
+            (Established, 86_400),
+            (CloseWait, 3600),
+            (Timeout::Retransmitted, 400),
+            (Timeout::Unacknowledged, 300),
+            (Closed, 10),
+        ];
+        let setting = settings.into_iter().find(|(name, _seconds)| *name == timeout);
+        Duration::from_secs(setting.map_or(120, |(_name, seconds)| seconds))
     }
 
     /// Returns the last packets of a connection that has been silent for five seconds

@@ -10,7 +10,6 @@ use link::{AcceleratedPort, Feature, LinkKind, LinkState, Links, NetlinkError};
 use model::IfName;
 use tokio::task::spawn_blocking;
 
-use super::READ_INTERVAL;
 use super::activity::Activity;
 use super::limits::Limit;
 use super::tails::Tails;
@@ -22,7 +21,6 @@ use crate::kernel_traffic::DeviceCounters;
 pub(super) struct Selection {
     is_tunnel_shared: bool,
     activity: Activity,
-    next_reading: Instant,
 }
 
 /// A device that lies on a way which packets may skip, or at its end
@@ -56,8 +54,13 @@ impl Selection {
         Self {
             is_tunnel_shared,
             activity,
-            next_reading: Instant::now(),
         }
+    }
+
+    /// Reads the counters; returns true if another device has become active
+    pub(super) fn read_traffic(&mut self) -> bool {
+        self.activity
+            .record(DeviceCounters::read().frames(), Instant::now())
     }
 
     /// Returns true if a device has carried a frame between the last two readings
@@ -77,11 +80,6 @@ impl Selection {
         let ports = devices
             .iter()
             .filter(|device| device.master == Some(switch.index) && !has_tags(device));
-        let now = Instant::now();
-        if now >= self.next_reading {
-            self.next_reading = now + READ_INTERVAL / 2;
-            self.activity.record(DeviceCounters::read().frames(), now);
-        }
         let is_active = |device: &&LinkState| self.activity.is_active(device.name.as_str());
         let as_port = |port: &LinkState| match port.kind == LinkKind::Vxlan {
             true => Device::new(port, Role::Tunnel),

@@ -12,7 +12,7 @@ use netfilter::shortcuts::{Demand, Layout, Obstacle, RuleSurvey, Way};
 use netlink::IpsecPolicies;
 use netlink::netfilter::accounts_connections;
 use tokio::task::spawn_blocking;
-use tokio::time::sleep;
+use tokio::time::{Interval, sleep};
 
 use super::devices::{Device, Installer, Selection};
 use super::flows::LONG_LEASE;
@@ -27,6 +27,9 @@ const INSTALL_TIME: Duration = Duration::from_millis(200);
 
 /// Time in which frames leave the kernel's queues; those that wait for a tunnel need its programs
 const QUEUE_TIME: Duration = Duration::from_millis(20);
+
+/// Interval of reviews on a host without traffic, which only keep the status current
+const QUIET_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Time until the next attempt to add the programs to a device; a failed one can cause events, which end all leases
 const RETRY_TIME: Duration = Duration::from_secs(60);
@@ -68,7 +71,7 @@ impl<'a> Review<'a> {
         }
     }
 
-    /// Repeats the review after each event that calls for it, and each second for what has no events
+    /// Repeats the review after each event that calls for it, and each second with traffic for what has none
     pub(super) async fn run(mut self) -> Infallible {
         let mut readings = every(READ_INTERVAL);
         loop {
@@ -87,10 +90,25 @@ impl<'a> Review<'a> {
             // A program that keeps changing the host must not keep weaved busy.
             sleep((4 * spent).min(READ_INTERVAL / 4)).await;
             if !has_installed {
-                tokio::select! {
-                    _now = readings.tick() => {}
-                    () = self.running.revoker.needs_review() => {}
-                }
+                self.wait_for_cause(&mut readings, begun).await;
+            }
+        }
+    }
+
+    /// Only traffic can suffer from a change without an event; the heartbeats on tunnels and cards get no leases
+    async fn wait_for_cause(&mut self, readings: &mut Interval, reviewed_at: Instant) {
+        loop {
+            tokio::select! {
+                _now = readings.tick() => {}
+                () = self.running.revoker.needs_review() => return,
+            }
+            let has_newcomer = self.selection.read_traffic();
+            let has_traffic = |device: &Device| {
+                matches!(device.role, Role::Port | Role::Switch) && self.selection.is_busy(device)
+            };
+            if has_newcomer || self.devices.keys().any(has_traffic) || reviewed_at.elapsed() >= QUIET_INTERVAL
+            {
+                return;
             }
         }
     }
