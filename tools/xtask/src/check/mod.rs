@@ -13,6 +13,7 @@ use crate::build::Workspace;
 use crate::command::output;
 use crate::guest::UserMode;
 use crate::runs::{Backend, Selection};
+use crate::setup::setup;
 use crate::stage::Stages;
 use crate::suite::Suite;
 use crate::test::{kernel_tests, prepare};
@@ -35,13 +36,18 @@ pub(crate) fn check(paths: &[PathBuf], since: &str) -> Result<()> {
     let plan = Plan::new(&workspace, &paths);
     println!("{plan}");
     let mut stages = Stages::default();
+    let is_root = nix::unistd::geteuid().is_root();
     if !plan.packages.is_empty() {
+        if is_root {
+            // The unit tests that need root call programs such as ping and nft.
+            setup()?;
+        }
         let selection = workspace.selection_of_tests(&plan.packages);
         stages.run("unit tests", || unit_tests::run_selected(&selection))?;
     }
     stages.run("lint", || lint::changed(&workspace, plan.has_code))?;
     let filters = plan.filters();
-    if !filters.is_empty() && !nix::unistd::geteuid().is_root() {
+    if !filters.is_empty() && !is_root {
         println!("skipped, since they need root: {} scenarios", filters.len());
     } else if !filters.is_empty() {
         scenarios(&mut stages, &plan, &filters)?;
