@@ -21,6 +21,7 @@ use serde::de::DeserializeOwned;
 use super::forward_chains::{self, DroppingChain};
 use super::ipv6_forwarding::Ipv6Forwarding;
 use super::remote::{self, DnsReply, Remote};
+use super::vpn;
 use crate::daemon::{Daemon, PEERS_AT_ONCE};
 use crate::docker;
 use crate::events::unix_ms;
@@ -68,6 +69,8 @@ pub(super) struct Facts {
     pub(super) has_vrf: bool,
     /// IPsec protects packets in transport mode, and the kernel segments them after the encryption
     pub(super) has_esp_offload: bool,
+    /// Device of a VPN in user space that carries fastdp, and would be faster with the sleeve
+    pub(super) vpn: Option<String>,
     pub(super) ip_forward: Option<bool>,
     pub(super) ipv6_forwarding: Ipv6Forwarding,
     pub(super) bridge_calls_iptables: Option<bool>,
@@ -153,6 +156,7 @@ impl Facts {
             is_hanging,
             neighbors,
             offloads: offloads(daemon, &connections),
+            vpn: vpn::find(fastdp_addresses(&connections)),
             connections,
             containers,
             policy_gaps: list(responding, &routes::POLICY_GAPS),
@@ -237,6 +241,14 @@ pub(super) fn device(status: Option<&StatusReport>) -> &str {
         Some(Datapath::Fastdp { name, .. } | Datapath::Bridge { name, .. }) => name.as_str(),
         None => DEVICE,
     }
+}
+
+/// Returns the addresses of the neighbors whose frames take VXLAN
+pub(super) fn fastdp_addresses(connections: &[Connection]) -> impl Iterator<Item = &Target> {
+    connections
+        .iter()
+        .filter(|connection| connection.path == Some(PathKind::Fastdp))
+        .map(|connection| &connection.address)
 }
 
 /// Returns a list of weaved; an empty one if it does not respond

@@ -15,6 +15,7 @@ mod peers;
 mod port_test;
 mod problems;
 mod remote;
+mod vpn;
 
 use anyhow::Result;
 use clap::Args;

@@ -6,10 +6,10 @@ use api::{
     AcceleratorState, AcceleratorStatus, BigTcp, Datapath, DropReason, PacketFilter, PasswordState, PeerRef,
     StatusReport,
 };
-use model::{PathKind, Target};
+use model::Target;
 use options::{DEFAULT_RANGE, LOCAL_DNS};
 
-use super::facts::device;
+use super::facts::{device, fastdp_addresses};
 use super::forward_chains::DroppingChain;
 use super::remote::DnsReply;
 use super::{Check, Facts};
@@ -51,6 +51,7 @@ pub(super) fn checks(facts: &Facts) -> Vec<Check> {
         ]);
         checks.extend(status.accelerator.as_ref().map(|state| accelerator(facts, state)));
         checks.extend(esp_offload(facts));
+        checks.extend(facts.vpn.as_deref().map(super::vpn::check));
         checks.extend(big_tcp(&status.big_tcp));
         checks.extend(leases(status));
         checks.extend(facts.resolvers.iter().map(resolver));
@@ -211,18 +212,9 @@ fn packet_filter(status: &StatusReport) -> Check {
     }
 }
 
-/// Returns the addresses of the neighbors whose frames take VXLAN
-fn fastdp_addresses(facts: &Facts) -> impl Iterator<Item = &Target> {
-    let on_fastdp = facts
-        .connections
-        .iter()
-        .filter(|it| it.path == Some(PathKind::Fastdp));
-    on_fastdp.map(|connection| &connection.address)
-}
-
 /// The kernel reads a part of the VNI as the length of a TCP header, so only some neighbors are affected
 fn esp_offload(facts: &Facts) -> Option<Check> {
-    let is_exposed = facts.has_esp_offload && fastdp_addresses(facts).next().is_some();
+    let is_exposed = facts.has_esp_offload && fastdp_addresses(&facts.connections).next().is_some();
     is_exposed.then(|| {
         Check::warning(
             "esp_offload",
@@ -237,7 +229,7 @@ fn accelerator(facts: &Facts, status: &AcceleratorStatus) -> Check {
     match status.state {
         AcceleratorState::On => {
             let is_ipv6 = |target: &Target| target.address(0).is_some_and(|address| address.is_ipv6());
-            let by_ipv6 = fastdp_addresses(facts)
+            let by_ipv6 = fastdp_addresses(&facts.connections)
                 .any(is_ipv6)
                 .then_some("a neighbor is reached by IPv6");
             let limits = status.reason.as_deref().or(by_ipv6);

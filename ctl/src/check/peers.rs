@@ -9,6 +9,9 @@ use crate::text::units::counted;
 /// Time after the start of weaved within which missing paths are normal, in seconds
 const SETTLING: u64 = 10;
 
+/// Smallest path MTU at which weaved uses fastdp
+const FASTDP_MTU: u16 = 1280;
+
 pub(super) fn checks(facts: &Facts) -> Vec<Check> {
     let uptime = facts.status.as_ref().and_then(|status| status.uptime_s);
     let is_settling = uptime.is_some_and(|uptime| uptime < SETTLING);
@@ -77,6 +80,10 @@ fn udp(facts: &Facts, connection: &Connection) -> Check {
             Check::failed(id, format!("no path works in both directions: {reason}; {limit}"))
         }
         None => Check::failed(id, format!("no path works in both directions: {reason}")),
+        // No option brings fastdp back, and the check of the MTU says what containers need.
+        Some(PathKind::Sleeve) if is_too_narrow_for_fastdp(connection) => {
+            Check::ok(id, format!("sleeve works in both directions; {reason}"))
+        }
         Some(PathKind::Sleeve) if connection.reason_id.is_some_and(PathReason::is_fallback) => {
             Check::warning(
                 id,
@@ -85,6 +92,10 @@ fn udp(facts: &Facts, connection: &Connection) -> Check {
         }
         Some(path) => Check::ok(id, format!("{path} works in both directions")),
     }
+}
+
+fn is_too_narrow_for_fastdp(connection: &Connection) -> bool {
+    connection.reason_id == Some(PathReason::SmallMtu) && connection.mtu.is_some_and(|mtu| mtu < FASTDP_MTU)
 }
 
 fn loss(connection: &Connection) -> Check {

@@ -29,6 +29,14 @@ fn add_problem(facts: &mut Facts, kind: &str) {
         .push(serde_json::from_value::<api::Problem>(problem).unwrap().into());
 }
 
+fn narrow_sleeve(facts: &mut Facts, mtu: u16) {
+    facts.checksum_errors = [0, 0];
+    let connection = &mut facts.connections[0];
+    connection.path = Some(model::PathKind::Sleeve);
+    connection.reason_id = Some(api::PathReason::SmallMtu);
+    connection.mtu = Some(mtu);
+}
+
 fn container(n: u8) -> api::Attachment {
     let (mac, address) = (format!("02:00:00:00:00:0{n}"), format!("10.7.0.{n}/24"));
     serde_json::from_value(json!({ "container": format!("c{n}"), "mac": mac, "addresses": [address] }))
@@ -96,7 +104,12 @@ fn a_healthy_host_has_neither_warnings_nor_failures() {
 #[test]
 fn each_fault_has_its_check() {
     type Change = fn(&mut Facts);
-    let changes: [(&str, Outcome, Change); 30] = [
+    let changes: [(&str, Outcome, Change); 33] = [
+        ("vpn", Outcome::Warning, |facts| {
+            facts.vpn = Some("tailscale0".to_owned())
+        }),
+        ("mtu", Outcome::Warning, |facts| narrow_sleeve(facts, 1218)),
+        ("path", Outcome::Warning, |facts| narrow_sleeve(facts, 1438)),
         ("esp_offload", Outcome::Warning, |facts| {
             facts.has_esp_offload = true
         }),
