@@ -43,8 +43,9 @@ struct Counters {
     dumped: u64,
     /// The same by `ovs-dpctl`; none on a bridge
     datapath: Option<u64>,
-    /// By each flow of the accelerator, which takes them past those of the switch
-    accelerated: BTreeMap<[SocketAddr; 2], u64>,
+    /// By each flow of the accelerator, which takes them past those of the switch; after a change of the path, a
+    /// connection has flows from two ports
+    accelerated: BTreeMap<(String, [SocketAddr; 2]), u64>,
 }
 
 /// Runs iperf3 to an address of the second end, and fails unless the kernels of both hosts forward it
@@ -114,7 +115,8 @@ impl End<'_> {
         let has_tunnel = |flow: &&Flow| flow.tunnel.is_some() || flow.actions.iter().any(sets_tunnel);
         let by_connection = |flow: &Flow| {
             let connection = flow.connection?;
-            Some(([connection.source, connection.destination], flow.bytes))
+            let ends = [connection.source, connection.destination];
+            Some(((flow.in_port.to_string(), ends), flow.bytes))
         };
         Ok(Counters {
             sleeve: carried(host, "weave-sleeve", "bytes")?,

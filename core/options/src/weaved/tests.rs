@@ -125,6 +125,7 @@ fn prints_every_option_as_an_argument() {
         "--socket=/run/x.sock",
         "--accelerator=off",
         "--accelerator-leases=short",
+        "--accelerator-nics=off",
         "--accept-routes=192.168.50.0/24",
         "--conn-limit=3",
         "--datapath=weave2",

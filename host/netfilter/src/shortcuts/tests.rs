@@ -105,12 +105,12 @@ fn finds_obstacles_that_packets_reach_in_nftables() {
 #[cfg_attr(not(has_root), ignore = "needs root")]
 fn plain_set_changes_without_events_once_any_rule_writes_to_it() {
     isolated(|| async {
-        nft("table ip other { set banned { type inet_service; }; \
-             chain forward { type filter hook forward priority 0; tcp sport @banned drop; }; \
+        nft("table ip other { set banned { type ipv4_addr . inet_service; }; \
+             chain forward { type filter hook forward priority 0; ip saddr . tcp sport @banned drop; }; \
              chain arriving { type nat hook prerouting priority 0; }; }");
         assert_eq!(summary(false), "");
         // In the transaction that creates the set, nft would add the flag `dynamic`.
-        nft("add rule ip other arriving tcp dport 23 add @banned { tcp sport }");
+        nft("add rule ip other arriving tcp dport 23 add @banned { ip saddr . tcp sport }");
         assert_eq!(summary(false), "routed?");
     });
 }

@@ -181,7 +181,8 @@ impl Stage {
         }
         host.launch(&self.launch.clone().flag("--accelerator=on"))?;
         self.wait_skipped(&pools[..1])?;
-        running.drain().and(timeouts.map(drop))
+        running.drain()?;
+        timeouts.map(drop)
     }
 }
 
