@@ -1,6 +1,6 @@
 //! Benchmarks.
 //!
-//! `benches/` measures the time-critical pure components on one thread: time, and number of instructions. The program
+//! `benches/` counts the instructions of the time-critical pure components on one thread. The program
 //! `weave-bench` measures whole paths between hosts with the kernel and real weaveds, compared with the kernel's own
 //! VXLAN and with WireGuard in user space; the resources of an idle weaved; and its DNS server.
 //!

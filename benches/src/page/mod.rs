@@ -15,6 +15,7 @@ use serde_json::Value;
 use self::sections::SECTIONS;
 use crate::report::{Part, Report};
 use crate::table::Table;
+use crate::traffic::OF_OLDEST_KERNEL;
 
 /// File with the runs, one in each line
 const RUNS: &str = "benchmarks.json";
@@ -64,9 +65,10 @@ fn read(path: &Path) -> Result<Vec<Report>> {
 }
 
 fn add(runs: &mut Vec<Report>, new: Report) {
+    let kind_of_kernel = |run: &Report| (run.machine.is_guest, run.shape(OF_OLDEST_KERNEL).is_some());
     for run in runs
         .iter_mut()
-        .filter(|run| run.machine.is_guest == new.machine.is_guest)
+        .filter(|run| kind_of_kernel(run) == kind_of_kernel(&new))
     {
         new.parts().for_each(|(part, _text)| run.remove(part));
     }

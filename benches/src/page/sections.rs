@@ -8,7 +8,7 @@ use crate::figure::Figure;
 use crate::path::Way;
 use crate::report::{Part, Report};
 use crate::table::Table;
-use crate::traffic::{Layout, shapes};
+use crate::traffic::{Layout, OF_OLDEST_KERNEL, shapes};
 
 /// A section whose tables are excerpts of those that a run prints
 pub(super) struct Section {
@@ -125,16 +125,25 @@ pub(super) const SECTIONS: [Section; 9] = [
 ];
 
 /// Shapes of the first table, real applications first
-const SHAPES: [&str; 14] = [
+const SHAPES: [&str; 23] = [
+    "iperf",
+    "iperf-8",
     "nginx",
     "nginx-policies",
     "redis",
     "redis-policies",
     "pool",
     "pool-policies",
+    OF_OLDEST_KERNEL,
+    "pool-blocklist",
     "pool-churn",
+    "published",
+    "masquerading",
     "local",
+    "replies-4k",
+    "replies-1m",
     "large",
+    "busy-udp",
     "new",
     "new-policies",
     "dns",
@@ -152,13 +161,15 @@ has 40 containers and tracks connections, as it would with Docker or Kubernetes.
 - *Flannel's layout* has the devices and routes that flannel creates. *Flowtable* adds that nftables shortcut to it.
 - *Plain routing* has no tunnel, so it needs an underlay that routes the containers' addresses.
 - Only weaved enforces policies. Its cost includes the CPU time that the traffic adds to the daemons.
-- *Unaccelerated* means without [the accelerator](paths.md#the-accelerator), as before Linux 6.6.
+- *Unaccelerated* means without [the accelerator](paths.md#the-accelerator), as before Linux 6.1.
 - A connection in a pool makes ten requests a second, of 64 bytes unless the row has a size. With *churn*, a container
-  starts and a Service changes every second.";
+  starts and a Service changes every second. A *blocklist* is a set of nftables whose elements expire.
+- The rows of iperf3 have the cost of a byte.";
 
 const PATHS: &str = "\
 Two containers on two hosts use an underlay with an MTU of 1500. All hosts track connections, and *routed VXLAN* is
-flannel's layout. The streams are those of iperf3, and a round trip is one UDP request at a time.";
+flannel's layout. The streams are those of iperf3, and a round trip is one UDP request at a time. The CPU time is
+that of both hosts during the stream.";
 
 impl Section {
     pub(super) fn text(&self, runs: &[Report]) -> String {
@@ -180,6 +191,7 @@ impl Section {
 /// Returns the section on the shapes of traffic, with both back ends in one table
 pub(super) fn applications(runs: &[Report]) -> String {
     let [open_vswitch, bridge] = traffic_runs(runs);
+    let on_oldest_kernel = runs.iter().find(|run| run.shape(OF_OLDEST_KERNEL).is_some());
     let cell = |run: Option<&Report>, shape: &str, layout| {
         let costs = run.and_then(|run| run.shape(shape));
         costs
@@ -200,6 +212,10 @@ pub(super) fn applications(runs: &[Report]) -> String {
         .iter()
         .filter_map(|name| all.iter().find(|shape| shape.name == *name))
     {
+        let open_vswitch = match shape.name {
+            OF_OLDEST_KERNEL => on_oldest_kernel,
+            _ => open_vswitch,
+        };
         let with = shape.name.trim_start_matches(WITHOUT_ACCELERATOR);
         let without = format!("{WITHOUT_ACCELERATOR}{with}");
         table.row([
@@ -218,8 +234,9 @@ pub(super) fn applications(runs: &[Report]) -> String {
     };
     format!(
         "\n## Applications\n\n{APPLICATIONS}\n\n\
-         The first three columns of figures count instructions (run {}), and the others CPU time (run {}).\n\n{table}",
+         The first three columns of figures count instructions (runs {} and {}), and the others CPU time (run {}).\n\n{table}",
         number(open_vswitch),
+        number(on_oldest_kernel),
         number(bridge),
     )
 }
@@ -234,7 +251,12 @@ pub(super) fn paths(runs: &[Report]) -> String {
         Way::WireguardGo,
         Way::Nebula,
     ];
-    const FIGURES: [Figure; 3] = [Figure::OneStream, Figure::SmallPackets, Figure::RoundTrip];
+    const FIGURES: [Figure; 4] = [
+        Figure::OneStream,
+        Figure::MachineCpu,
+        Figure::SmallPackets,
+        Figure::RoundTrip,
+    ];
     let mut text = format!("\n## Throughput and latency\n\n{PATHS}\n");
     for (number, run) in (1..).zip(runs).filter(|(_number, run)| !run.ways.is_empty()) {
         let mut table = Table::new(["path"].into_iter().chain(FIGURES.map(Figure::label)));

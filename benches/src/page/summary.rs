@@ -4,7 +4,7 @@ use crate::figure::Figure;
 use crate::path::Way;
 use crate::plot::{self, Bar};
 use crate::report::Report;
-use crate::traffic::Layout;
+use crate::traffic::{Layout, OF_OLDEST_KERNEL};
 
 /// Shapes of the comparisons
 const POOL: &str = "pool-policies";
@@ -22,7 +22,7 @@ pub(super) fn sentences(runs: &[Report]) -> Vec<String> {
         ),
         sentence("On a new connection, it takes", NEW_CONNECTIONS),
         sentence(
-            "Without the accelerator, as before Linux 6.6, the pool takes",
+            "Without the accelerator, as before Linux 6.1, the pool takes",
             POOL_WITHOUT_ACCELERATOR,
         ),
         runs.iter().find_map(encryption),
@@ -43,6 +43,7 @@ pub(super) fn chart(runs: &[Report]) -> String {
 pub(super) fn traffic_runs(runs: &[Report]) -> [Option<&Report>; 2] {
     [true, false].map(|has_open_vswitch| {
         runs.iter()
+            .filter(|run| run.shape(OF_OLDEST_KERNEL).is_none())
             .find(|run| run.has_open_vswitch == has_open_vswitch && !run.traffic.is_empty())
     })
 }
@@ -61,9 +62,10 @@ fn applications(runs: &[Report]) -> Option<String> {
     let ratio = |shape| bridge?.shape(shape)?.steady_ratio(Layout::Weaved);
     Some(format!(
         "With a bridge, through a Service and under policies, a request to Redis takes {:.2}× the CPU time that it \
-         takes with\nflannel's layout, and one to nginx {:.2}×.",
+         takes with\nflannel's layout, and one to nginx {:.2}×. A byte of iperf3 takes {:.2}×.",
         ratio("redis-policies")?,
-        ratio("nginx-policies")?
+        ratio("nginx-policies")?,
+        ratio("iperf")?
     ))
 }
 

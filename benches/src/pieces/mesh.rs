@@ -139,7 +139,7 @@ pub(crate) fn meet(hub: &mut Mesh, leaf: &mut Mesh, number: u16, now: Instant) -
 }
 
 /// Opens a connection from a leaf, without any bytes on it; returns its id on both sides
-pub(crate) fn connect(hub: &mut Mesh, leaf: &mut Mesh, number: u16, now: Instant) -> (ConnId, ConnId) {
+fn connect(hub: &mut Mesh, leaf: &mut Mesh, number: u16, now: Instant) -> (ConnId, ConnId) {
     let hub_at = SocketAddr::from((Ipv4Addr::new(192, 0, 2, 1), PORT));
     let leaf_at = SocketAddr::from((Ipv4Addr::from(0xc612_0000 + u32::from(number)), 40_000));
     let there = dialed(leaf, leaf_at, hub_at, now);

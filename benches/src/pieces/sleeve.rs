@@ -81,11 +81,11 @@ pub const INNER: InnerHeader = InnerHeader {
     vni: Vni::new(ShortId::truncated(1), ShortId::truncated(2)),
 };
 /// Size of a frame in bytes
-pub const FRAME: usize = 1400;
+const FRAME: usize = 1400;
 const MTU: u16 = 1422;
 /// TCP payload of a packet of that MTU
 const SEGMENT: usize = MTU as usize - 52;
 /// Segments of a long frame
-pub const SEGMENTS: usize = 47;
+const SEGMENTS: usize = 47;
 /// Bytes of TCP payload of a long frame
-pub const PAYLOAD: usize = SEGMENTS * SEGMENT;
+const PAYLOAD: usize = SEGMENTS * SEGMENT;

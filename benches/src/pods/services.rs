@@ -1,7 +1,6 @@
 //! Two nodes with a pod each and the rules of kube-proxy for one Service, and requests with both ends in one thread.
 
-use std::io::{Read as _, Write as _};
-use std::net::{Ipv4Addr, TcpStream, UdpSocket};
+use std::net::{Ipv4Addr, UdpSocket};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
@@ -69,15 +68,6 @@ pub(super) fn exchange([client, server]: &[UdpSocket; 2]) -> std::io::Result<()>
     for (from, to) in [(client, server), (server, client)] {
         from.send(&datagram)?;
         to.recv(&mut datagram)?;
-    }
-    Ok(())
-}
-
-/// Sends a message to the server, and back
-pub(crate) fn trip([client, server]: &[TcpStream; 2], message: &mut [u8]) -> std::io::Result<()> {
-    for (mut from, mut to) in [(client, server), (server, client)] {
-        from.write_all(message)?;
-        to.read_exact(message)?;
     }
     Ok(())
 }

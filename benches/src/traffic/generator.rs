@@ -1,7 +1,8 @@
 //! Requests and their replies in one thread, with only the system calls that both ends need.
 
 use std::collections::BTreeMap;
-use std::io::Read as _;
+use std::collections::btree_map::Entry;
+use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpListener, TcpStream, UdpSocket};
 use std::os::linux::net::TcpStreamExt as _;
 use std::time::Duration;
@@ -14,10 +15,11 @@ use super::clock;
 use super::network::{Network, PODS_PER_NODE, Pair};
 use super::sampling::{Load, Work};
 use super::shape::{Destination, Pattern, SHORT_MESSAGE, Shape};
-use crate::pods::services::trip;
 
 /// Requests in a tick; they cost about as much as those of a pool, so that an idle weaved weighs the same in each
 const BUSY_REQUESTS: usize = 500;
+/// Ticks after which busy datagrams come from a new port
+const TICKS_OF_PORT: usize = 5;
 const CONNECTIONS_OF_CLIENT: usize = 3;
 const QUERIES_OF_CLIENT: usize = 6;
 
@@ -31,14 +33,25 @@ pub(super) struct Generator<'a> {
     network: &'a Network,
     sockets: Sockets<'a>,
     port: u16,
-    message: Vec<u8>,
+    message: Message,
     has_interrupts: bool,
     done: Work,
+}
+
+/// Room for a reply, which begins with the request
+struct Message {
+    bytes: Vec<u8>,
+    request_length: usize,
 }
 
 enum Sockets<'a> {
     Pool(Vec<[TcpStream; 2]>),
     Busy([TcpStream; 2]),
+    BusyDatagrams {
+        pair: Pair<'a>,
+        ends: [UdpSocket; 2],
+        ticks: usize,
+    },
     Listeners(Vec<(Pair<'a>, TcpListener)>),
     Resolvers(Vec<(Pair<'a>, UdpSocket)>),
 }
@@ -47,11 +60,20 @@ impl<'a> Generator<'a> {
     pub(super) fn open(network: &'a Network, shape: &Shape, pattern: Pattern, port: u16) -> Result<Self> {
         let destination = shape.traffic.destination;
         let pool = |connections| open_pool(network, destination, connections, port);
-        let mut message = vec![0; SHORT_MESSAGE];
+        let mut message = Message::new(SHORT_MESSAGE, SHORT_MESSAGE);
         let sockets = match pattern {
             Pattern::Pool { connections, bytes } => {
-                message.resize(bytes, 0);
+                message = Message::new(bytes, bytes);
                 Sockets::Pool(pool(connections)?)
+            }
+            Pattern::Downloads { connections, bytes } => {
+                message = Message::new(SHORT_MESSAGE, bytes);
+                Sockets::Pool(pool(connections)?)
+            }
+            Pattern::BusyDatagrams => {
+                let pair = network.pair(destination, 0);
+                let ends = [pair.client.enter(|| bind(0))?, pair.server.enter(|| bind(port))?];
+                Sockets::BusyDatagrams { pair, ends, ticks: 0 }
             }
             Pattern::Burst { connections } => Sockets::Pool(pool(connections)?),
             Pattern::Busy => Sockets::Busy(pool(1)?.remove(0)),
@@ -70,34 +92,48 @@ impl<'a> Generator<'a> {
 
     /// Makes the requests of a tick, and returns their number
     fn request(&mut self) -> Result<usize> {
-        match &self.sockets {
+        match &mut self.sockets {
             Sockets::Pool(connections) => {
-                for ends in connections {
-                    trip(ends, &mut self.message)?;
+                for ends in connections.iter() {
+                    self.message.trip(ends)?;
                     // A timer would send this acknowledgment after 40 ms, at another thread's expense.
                     ends[0].set_quickack(true)?;
                 }
                 Ok(connections.len())
             }
             Sockets::Busy(ends) => {
-                (0..BUSY_REQUESTS).try_for_each(|_request| trip(ends, &mut self.message))?;
+                (0..BUSY_REQUESTS).try_for_each(|_request| self.message.trip(ends))?;
+                Ok(BUSY_REQUESTS)
+            }
+            Sockets::BusyDatagrams { pair, ends, ticks } => {
+                if ticks.is_multiple_of(TICKS_OF_PORT) {
+                    pair.client.move_in()?;
+                    ends[0] = bind(0)?;
+                    ends[0].connect((pair.target, self.port))?;
+                }
+                *ticks += 1;
+                (0..BUSY_REQUESTS).try_for_each(|_request| query(&ends[0], &ends[1]))?;
                 Ok(BUSY_REQUESTS)
             }
             Sockets::Listeners(servers) => {
-                for (pair, listener) in servers {
+                for (pair, listener) in servers.iter() {
                     pair.client.move_in()?;
                     for _connection in 0..CONNECTIONS_OF_CLIENT {
                         let ends = connect(pair.target, self.port, listener)?;
-                        trip(&ends, &mut self.message)?;
+                        self.message.trip(&ends)?;
                         close(ends)?;
                     }
                 }
                 Ok(servers.len() * CONNECTIONS_OF_CLIENT)
             }
             Sockets::Resolvers(servers) => {
-                for (pair, resolver) in servers {
+                for (pair, resolver) in servers.iter() {
                     pair.client.move_in()?;
-                    (0..QUERIES_OF_CLIENT).try_for_each(|_query| query(pair.target, self.port, resolver))?;
+                    for _query in 0..QUERIES_OF_CLIENT {
+                        let client = bind(0)?;
+                        client.connect((pair.target, self.port))?;
+                        query(&client, resolver)?;
+                    }
                 }
                 Ok(servers.len() * QUERIES_OF_CLIENT)
             }
@@ -126,6 +162,23 @@ impl Load for Generator<'_> {
     }
 }
 
+impl Message {
+    fn new(request_length: usize, reply_length: usize) -> Self {
+        Self {
+            bytes: vec![0; reply_length],
+            request_length,
+        }
+    }
+
+    fn trip(&mut self, ends: &[TcpStream; 2]) -> Result<()> {
+        let [mut client, mut server] = ends.each_ref();
+        client.write_all(&self.bytes[..self.request_length])?;
+        server.read_exact(&mut self.bytes[..self.request_length])?;
+        server.write_all(&self.bytes)?;
+        Ok(client.read_exact(&mut self.bytes)?)
+    }
+}
+
 /// Opens a socket in each server
 fn in_servers<Socket>(
     network: &Network,
@@ -146,14 +199,13 @@ fn open_pool(
     connections: usize,
     port: u16,
 ) -> Result<Vec<[TcpStream; 2]>> {
-    let servers = in_servers(network, destination, || listen(port))?;
-    let listeners = BTreeMap::from_iter(
-        servers
-            .into_iter()
-            .map(|(pair, listener)| (pair.target, listener)),
-    );
+    let mut listeners = BTreeMap::new();
     let open = |number| {
         let pair = network.pair(destination, number);
+        if let Entry::Vacant(unknown) = listeners.entry(pair.target) {
+            pair.server.move_in()?;
+            unknown.insert(listen(port)?);
+        }
         pair.client.move_in()?;
         let ends = connect(pair.target, port, &listeners[&pair.target])?;
         ends.iter().try_for_each(|end| end.set_nodelay(true))?;
@@ -191,10 +243,8 @@ fn bind(port: u16) -> Result<UdpSocket> {
     Ok(socket)
 }
 
-fn query(target: Ipv4Addr, port: u16, resolver: &UdpSocket) -> Result<()> {
+fn query(client: &UdpSocket, resolver: &UdpSocket) -> Result<()> {
     let mut datagram = [0; RESPONSE_BYTES];
-    let client = bind(0)?;
-    client.connect((target, port))?;
     client.send(&datagram[..QUERY_BYTES])?;
     let (_length, sender) = resolver.recv_from(&mut datagram)?;
     resolver.send_to(&datagram, sender)?;

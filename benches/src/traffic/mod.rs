@@ -28,8 +28,8 @@ pub(crate) use self::costs::{skipped_rival, table};
 pub(crate) use self::network::Layout;
 use self::network::Network;
 use self::sampling::{Schedule, resting_rate, sample};
-pub(crate) use self::shape::shapes;
 use self::shape::{Hosts, Shape};
+pub(crate) use self::shape::{OF_OLDEST_KERNEL, shapes};
 use crate::report::Report;
 
 const RIVALS: [Layout; 3] = [Layout::Flannel, Layout::Flowtable, Layout::Routed];
@@ -49,7 +49,7 @@ pub fn measure(names: &[String], seconds: u16, mut log: impl FnMut(&str)) -> Res
     let mut report = Report::here(seconds);
     report.has_open_vswitch = uses_open_vswitch();
     prepare_machine()?;
-    let mut rows = select(names);
+    let mut rows = select(names, &report.machine.kernel);
     let mut rivals = Vec::new();
     if counts_instructions() {
         count_rivals(&mut rows, &mut log)?;
@@ -91,8 +91,10 @@ struct Row {
 }
 
 /// Returns empty rows in the order of their measurement
-fn select(names: &[String]) -> Vec<Row> {
+fn select(names: &[String], kernel: &str) -> Vec<Row> {
+    let is_oldest_kernel = counts_instructions() && kernel.starts_with("6.1.");
     let mut selected = shapes();
+    selected.retain(|shape| shape.hosts.has_oldest_kernel == is_oldest_kernel);
     selected.retain(|shape| shape.suits(counts_instructions()));
     selected.retain(|shape| names.is_empty() || names.iter().any(|name| name == shape.name));
     // Policies stay once they are applied, and weaved cleans up after the pods of churn.

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 
 use super::counters;
 use super::pod::Pod;
-use super::shape::{Destination, Hosts};
+use super::shape::{Destination, Hosts, Traffic};
 use crate::path::join_as_flannel;
 use crate::pods::policy_costs::{SELECTING, apply, policy};
 
@@ -33,6 +33,17 @@ const RULES: &str = "table ip host {
     }
 }
 ";
+
+/// The table of a program that bans addresses for some time, such as the firewall bouncer of `CrowdSec`
+const BLOCKLIST: &str = "table ip blocklist {
+    set bans { type ipv4_addr; flags timeout; }
+    chain input { type filter hook input priority -10; ip saddr @bans counter drop; }
+    chain forward { type filter hook forward priority -10; ip saddr @bans counter drop; }
+}
+";
+
+/// Second card of the first node, which leads to the outsider
+const OUTER_CARD: &str = "outer";
 
 /// A way to connect pods
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -52,6 +63,8 @@ pub(super) struct Network {
     pub(super) nodes: [Host; 2],
     pub(super) daemons: Vec<i32>,
     pods: [Vec<Pod>; 2],
+    /// A machine that is not in the network
+    outsider: Pod,
     /// Pods of churn
     started_pods: Mutex<Vec<Pod>>,
     has_policies: bool,
@@ -85,11 +98,13 @@ impl Network {
             nodes,
             daemons: Vec::new(),
             pods: [pods_of(0)?, pods_of(1)?],
+            outsider: Pod::outsider()?,
             started_pods: Mutex::default(),
             has_policies: false,
             _lab: lab,
         };
         network.add_rules()?;
+        network.link_outsider()?;
         match layout {
             Layout::Weaved => network.join_by_weaved(hosts)?,
             Layout::Flannel | Layout::Control => network.join_by_flannel()?,
@@ -108,14 +123,20 @@ impl Network {
         let server = match destination {
             Destination::Direct | Destination::Service => &self.pods[1][connection % count],
             Destination::ManyServices => &self.pods[1][(connection + connection / count) % count],
-            Destination::SameHost => &self.pods[0][(connection + 1) % count],
+            Destination::SameHost | Destination::Published => &self.pods[0][(connection + 1) % count],
+            Destination::Outside => &self.outsider,
         };
         Pair {
-            client: &self.pods[0][connection % count],
+            client: match destination == Destination::Published {
+                true => &self.outsider,
+                false => &self.pods[0][connection % count],
+            },
             server,
             target: match destination {
-                Destination::Direct | Destination::SameHost => server.address,
-                Destination::Service | Destination::ManyServices => service_of(server),
+                Destination::Direct | Destination::SameHost | Destination::Outside => server.address,
+                Destination::Service | Destination::ManyServices | Destination::Published => {
+                    service_of(server)
+                }
             },
         }
     }
@@ -161,17 +182,35 @@ impl Network {
         Ok(())
     }
 
-    /// Empties conntrack, which would keep the connections of earlier shapes for minutes
-    pub(super) fn forget_connections(&self) -> Result<()> {
+    /// Adds or removes the blocklist, and empties conntrack, which would keep earlier connections for minutes
+    pub(super) fn prepare(&self, traffic: Traffic) -> Result<()> {
+        let blocklist = if traffic.has_blocklist { BLOCKLIST } else { "" };
         for node in &self.nodes {
+            nft(
+                node,
+                &format!("add table ip blocklist\ndelete table ip blocklist\n{blocklist}"),
+            )?;
             node.namespace().output(&["conntrack", "--flush"])?;
         }
         Ok(())
     }
 
+    fn link_outsider(&self) -> Result<()> {
+        let peer = format!("name {} netns {}", Container::INTERFACE, self.outsider.path());
+        let gateway = self.outsider.gateway;
+        self.nodes[0].sh(&format!(
+            "ip link add {OUTER_CARD} up type veth peer {peer} && ip address add {gateway}/24 dev {OUTER_CARD}"
+        ))?;
+        nft(
+            &self.nodes[0],
+            &format!("add rule ip host postrouting oif {OUTER_CARD} masquerade"),
+        )?;
+        self.outsider.configure(24)
+    }
+
     fn add_rules(&self) -> Result<()> {
         let mut rules = RULES.to_owned();
-        for server in &self.pods[1] {
+        for server in self.pods.iter().flatten() {
             writeln!(
                 rules,
                 "add element ip host services {{ {} : {} }}",
@@ -207,6 +246,7 @@ impl Network {
                 "expose",
                 &format!("{}/12", pods[0].gateway),
                 "--without-masquerade",
+                "--expose-to=host,published",
             ])?;
             pods.iter().try_for_each(|pod| attach(node, pod))?;
             nft(node, &counters::rules(node)?)?;

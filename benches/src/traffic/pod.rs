@@ -34,10 +34,20 @@ pub(super) struct Pod {
 impl Pod {
     /// Creates a pod without an interface; nodes and their pods are counted from 0
     pub(super) fn create(node: u8, number: u8) -> Result<Self> {
+        Self::with_address(Ipv4Addr::new(10, 32, node + 1, number + 2))
+    }
+
+    /// Creates a machine with an address outside the network
+    pub(super) fn outsider() -> Result<Self> {
+        Self::with_address(Ipv4Addr::new(203, 0, 113, 2))
+    }
+
+    fn with_address(address: Ipv4Addr) -> Result<Self> {
+        let [first, second, third, _own] = address.octets();
         let pod = Self {
             namespace: new_namespace()?,
-            address: Ipv4Addr::new(10, 32, node + 1, number + 2),
-            gateway: Ipv4Addr::new(10, 32, node + 1, 1),
+            address,
+            gateway: Ipv4Addr::new(first, second, third, 1),
         };
         pod.enter(|| {
             for (name, value) in TCP_SETTINGS {

@@ -95,7 +95,7 @@ pub(super) fn sample(
 ) -> Result<()> {
     networks
         .iter()
-        .try_for_each(|network| network.forget_connections())?;
+        .try_for_each(|network| network.prepare(shape.traffic))?;
     let weaved = networks
         .iter()
         .copied()
@@ -115,7 +115,7 @@ pub(super) fn sample(
 
 /// Returns the share of a core that the daemons take without the traffic of a shape, but with its churn
 pub(super) fn resting_rate(shape: &Shape, weaved: &Network) -> Result<f64> {
-    weaved.forget_connections()?;
+    weaved.prepare(shape.traffic)?;
     let mut rates = Series::default();
     for _second in 0..RESTING_SECONDS {
         let begun = Instant::now();

@@ -20,6 +20,8 @@ pub(crate) struct Shape {
 pub(super) struct Traffic {
     pub(super) source: Source,
     pub(super) destination: Destination,
+    /// The nodes have a set of banned addresses whose elements expire
+    pub(super) has_blocklist: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,8 +38,15 @@ pub(super) enum Pattern {
         connections: usize,
         bytes: usize,
     },
+    /// A pool with short requests and long replies
+    Downloads {
+        connections: usize,
+        bytes: usize,
+    },
     /// One connection has all requests of a tick
     Busy,
+    /// The same over UDP, from another port after half a second
+    BusyDatagrams,
     /// A pool that has been silent before each tick
     Burst {
         connections: usize,
@@ -51,6 +60,7 @@ pub(super) enum Pattern {
 pub(super) enum Application {
     Nginx,
     Redis,
+    Iperf { streams: u8 },
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -63,15 +73,23 @@ pub(super) enum Destination {
     ManyServices,
     /// Each client has one server on its own host
     SameHost,
+    /// The client is a machine outside, and the first host translates its destination
+    Published,
+    /// The server is that machine, and the first host masquerades
+    Outside,
 }
 
 /// The settings at the launch of weaved; shapes that agree in them share their hosts
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Hosts {
     pub(super) has_virtio: bool,
+    pub(super) has_oldest_kernel: bool,
     pub(super) lacks_accelerator: bool,
     pub(super) is_kubernetes: bool,
 }
+
+/// Name of the only shape that the oldest kernel with an accelerator measures
+pub(crate) const OF_OLDEST_KERNEL: &str = "pool-on-6.1";
 
 /// Bytes of a short request, and of its reply
 pub(super) const SHORT_MESSAGE: usize = 64;
@@ -80,30 +98,42 @@ pub(super) const LONG_MESSAGE: usize = 60_000;
 /// Returns all shapes, in the order of the table
 #[rustfmt::skip]
 pub(crate) fn shapes() -> Vec<Shape> {
-    use Destination::{Direct, ManyServices, SameHost, Service};
+    use Destination::{Direct, ManyServices, Outside, Published, SameHost, Service};
     let pool_of = |connections, bytes| Source::Generator(Pattern::Pool { connections, bytes });
+    let downloads = |connections, bytes| Source::Generator(Pattern::Downloads { connections, bytes });
     let busy = Source::Generator(Pattern::Busy);
+    let datagrams = Source::Generator(Pattern::BusyDatagrams);
     let pool = pool_of(500, SHORT_MESSAGE);
     let burst = Source::Generator(Pattern::Burst { connections: 200 });
     let new = Source::Generator(Pattern::NewConnections);
     let dns = Source::Generator(Pattern::Queries);
     let nginx = Source::Application(Application::Nginx);
     let redis = Source::Application(Application::Redis);
+    let iperf = |streams| Source::Application(Application::Iperf { streams });
     vec![
         Shape::new("pool", pool, Direct).open_vswitch(0.55).bridge(0.58),
         Shape::new("pool-service", pool, Service).open_vswitch(0.55).bridge(0.58),
         Shape::new("pool-policies", pool, Service).policies().open_vswitch(0.55).bridge(0.58),
+        Shape::new(OF_OLDEST_KERNEL, pool, Service).policies().oldest_kernel().open_vswitch(0.62),
+        Shape::new("pool-blocklist", pool, Service).policies().blocklist().open_vswitch(0.60).bridge(0.60),
+        Shape::new("published", pool, Published).open_vswitch(0.78).bridge(0.88),
+        Shape::new("masquerading", pool, Outside).open_vswitch(0.78).bridge(0.88),
         Shape::new("pool-churn", pool, Service).policies().churn().open_vswitch(0.65).bridge(0.70),
         Shape::new("pool-pairs", pool, ManyServices).policies(),
         Shape::new("local", pool, SameHost).bridge(0.85),
         Shape::new("local-policies", pool, SameHost).policies().open_vswitch(0.85),
         Shape::new("new", new, Service).open_vswitch(1.00).bridge(0.95),
-        Shape::new("new-policies", new, Service).policies().open_vswitch(1.25).bridge(1.18),
+        Shape::new("new-policies", new, Service).policies().open_vswitch(0.87).bridge(1.00),
         Shape::new("dns", dns, Service).open_vswitch(0.85).bridge(0.90),
-        Shape::new("dns-policies", dns, Service).policies().open_vswitch(1.05).bridge(1.05),
+        Shape::new("dns-policies", dns, Service).policies().open_vswitch(0.82).bridge(0.92),
         Shape::new("busy", busy, Direct).open_vswitch(0.51).bridge(0.53),
+        Shape::new("busy-udp", datagrams, Direct).bridge(0.60),
+        Shape::new("replies-4k", downloads(400, 4000), Direct).open_vswitch(0.62).bridge(0.62),
+        Shape::new("replies-1m", downloads(20, 1_000_000), Direct).open_vswitch(0.68).bridge(0.68),
         Shape::new("large", pool_of(160, LONG_MESSAGE), Direct).open_vswitch(0.75).bridge(0.80),
         Shape::new("virtio", pool_of(200, 1200), Direct).virtio(),
+        Shape::new("iperf", iperf(1), Direct).bridge(0.78),
+        Shape::new("iperf-8", iperf(8), Direct).bridge(0.78),
         Shape::new("nginx", nginx, Direct).bridge(0.68),
         Shape::new("nginx-policies", nginx, Service).policies(),
         Shape::new("redis", redis, Direct),
@@ -125,10 +155,14 @@ impl Shape {
             Destination::Service => ", Service",
             Destination::ManyServices => ", each between another client and Service",
             Destination::SameHost => ", on one host",
+            Destination::Published => ", to a published port",
+            Destination::Outside => ", leaving by masquerading",
         };
         let conditions = [
             (self.has_policies, ", policies"),
             (self.has_churn, ", churn"),
+            (self.traffic.has_blocklist, ", blocklist"),
+            (self.hosts.has_oldest_kernel, ", Linux 6.1"),
             (self.hosts.has_virtio, ", virtio-net"),
             (self.hosts.lacks_accelerator, ", no accelerator"),
         ];
@@ -154,9 +188,14 @@ impl Shape {
     const fn new(name: &'static str, source: Source, destination: Destination) -> Self {
         Self {
             name,
-            traffic: Traffic { source, destination },
+            traffic: Traffic {
+                source,
+                destination,
+                has_blocklist: false,
+            },
             hosts: Hosts {
                 has_virtio: false,
+                has_oldest_kernel: false,
                 lacks_accelerator: false,
                 is_kubernetes: matches!(destination, Destination::Service | Destination::ManyServices),
             },
@@ -175,6 +214,16 @@ impl Shape {
 
     const fn churn(mut self) -> Self {
         self.has_churn = true;
+        self
+    }
+
+    const fn blocklist(mut self) -> Self {
+        self.traffic.has_blocklist = true;
+        self
+    }
+
+    const fn oldest_kernel(mut self) -> Self {
+        self.hosts.has_oldest_kernel = true;
         self
     }
 
@@ -206,6 +255,10 @@ impl Source {
                 SHORT_MESSAGE => format!("pool of {connections}"),
                 _ => format!("pool of {connections}, {} kB", bytes as f64 / 1e3),
             },
+            Self::Generator(Pattern::Downloads { connections, bytes }) => {
+                format!("pool of {connections}, replies of {} kB", bytes / 1000)
+            }
+            Self::Generator(Pattern::BusyDatagrams) => "half a second of UDP round trips".to_owned(),
             Self::Generator(Pattern::Busy) => "one busy connection".to_owned(),
             Self::Generator(Pattern::Burst { connections }) => {
                 format!("burst of {connections} after a pause")
@@ -213,6 +266,8 @@ impl Source {
             Self::Generator(Pattern::NewConnections) => "new connections".to_owned(),
             Self::Generator(Pattern::Queries) => "DNS".to_owned(),
             Self::Application(Application::Nginx) => "nginx, 1,000 paced connections".to_owned(),
+            Self::Application(Application::Iperf { streams: 1 }) => "iperf3, one stream".to_owned(),
+            Self::Application(Application::Iperf { streams }) => format!("iperf3, {streams} streams"),
             Self::Application(Application::Redis) => "redis, 50 connections".to_owned(),
         }
     }

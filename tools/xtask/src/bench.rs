@@ -43,7 +43,7 @@ pub(crate) struct Args {
     /// Also measure boringtun; cargo builds it first, which takes minutes
     #[arg(long)]
     with_boringtun: bool,
-    /// Measure the time-critical components instead: time, and number of instructions (with valgrind)
+    /// Count the instructions of the time-critical components instead, with valgrind
     #[arg(long, exclusive = true)]
     pieces: bool,
     /// Measure networks of many hosts on this machine instead, with these numbers of hosts
@@ -51,7 +51,7 @@ pub(crate) struct Args {
         conflicts_with_all = ["quick", "rounds", "kernel", "only", "measure", "with_boringtun"])]
     scale: Option<String>,
     /// Measure pools, new connections and real applications instead: a bridge by CPU time on this machine's kernel,
-    /// and Open vSwitch by instructions on the stock kernel of Debian 13
+    /// and Open vSwitch by instructions on the stock kernels of Debian 13 and 12
     #[arg(long, visible_alias = "accelerator", group = "shapes",
         conflicts_with_all = ["quick", "only", "measure", "with_boringtun", "scale", "svg", "json"])]
     traffic: bool,
@@ -150,6 +150,9 @@ const MEASURES_IN_GUEST: [&str; 2] = [
 ];
 
 const BORINGTUN: &str = "boringtun";
+
+/// The shape of traffic that only the kernel of Debian 12 measures
+const OF_OLDEST_KERNEL: &str = "pool-on-6.1";
 
 const TRAFFIC_PACKAGES: &[Needed] = &[
     (
@@ -298,16 +301,28 @@ impl Driver {
     /// Measures the shapes of traffic on each kernel; returns the files with the results
     fn traffic(&self, args: &Args, stages: &mut Stages) -> Result<Vec<PathBuf>> {
         let mut runs = Vec::new();
-        for kernel in args.kernels() {
-            let default = || self.files.join(format!("traffic-{}.json", kernel.name()));
-            let json = std::path::absolute(args.json.clone().unwrap_or_else(default))?;
+        let only_oldest = args.shape == [OF_OLDEST_KERNEL];
+        let words = |json: &Path| {
             let mut words = vec!["traffic".to_owned(), format!("--json={}", json.display())];
             words.extend(args.shape.iter().map(|shape| format!("--shape={shape}")));
             words.extend(args.rounds.map(|rounds| format!("--rounds={rounds}")));
+            words
+        };
+        let count =
+            |release, json: &Path| self.run_in(&Guest::new(args.limit()).counting_on(release), &words(json));
+        for kernel in args.kernels().into_iter().filter(|_kernel| !only_oldest) {
+            let default = || self.files.join(format!("traffic-{}.json", kernel.name()));
+            let json = std::path::absolute(args.json.clone().unwrap_or_else(default))?;
             stages.run(kernel.headline(), || match kernel {
-                Kernel::Guest => self.run_in(&Guest::new(args.limit()).counting_on(KernelOf::Trixie), &words),
-                Kernel::Native | Kernel::Both => self.run(kernel, &words, args),
+                Kernel::Guest => count(KernelOf::Trixie, &json),
+                Kernel::Native | Kernel::Both => self.run(kernel, &words(&json), args),
             })?;
+            runs.push(json);
+        }
+        let wants_oldest = args.shape.is_empty() || args.shape.iter().any(|shape| shape == OF_OLDEST_KERNEL);
+        if wants_oldest && args.kernels().contains(&Kernel::Guest) {
+            let json = self.files.join("traffic-oldest.json");
+            stages.run("in a guest, on Linux 6.1", || count(KernelOf::Bookworm, &json))?;
             runs.push(json);
         }
         Ok(runs)
@@ -458,14 +473,13 @@ impl Kernel {
     }
 }
 
-/// Measures time with divan, and instructions with valgrind
+/// Counts the instructions of components with valgrind
 fn pieces(workspace: &Workspace, stages: &mut Stages) -> Result<()> {
     stages.run("setup", || setup_with(PIECES_PACKAGES))?;
     let root = workspace.directory("bench")?.join("tools");
     stages.run("build of gungraun's runner", || {
         install(&root, "gungraun-runner", GUNGRAUN)
     })?;
-    stages.run("time", || run(cargo().args(["bench", "--package", "benches"])))?;
     stages.run("instructions", || {
         let mut bench = cargo();
         bench.args(["bench", "--package", "benches", "--bench", "instructions"]);

@@ -9,6 +9,7 @@
 mod neighbor;
 mod network;
 mod peer;
+mod records;
 mod sleeve;
 
 use std::net::SocketAddr;

@@ -13,7 +13,7 @@ use rand::rngs::StdRng;
 
 use super::neighbor::Neighbor;
 use super::peer::{EPOCH, Peer};
-use crate::pieces::crowd::{Around, record};
+use super::records::{neighbors_of, record};
 use crate::pieces::mesh::{bytes, config, key, meet, mesh_with, without_silence};
 use crate::scale::workload::CONTAINERS;
 
@@ -66,7 +66,7 @@ impl Network {
     /// Connects the neighbors of the real weaved, from the namespace of this thread
     pub(super) fn connect(&mut self, weaved: SocketAddr, taken_id: ShortId) -> Result<()> {
         let count = self.names.len();
-        let linked = |number| Around::Sparse.linked(number, count).into_iter();
+        let linked = |number| neighbors_of(number, count).into_iter();
         let neighbors = Vec::from_iter(linked(0));
         let is_distant = |number: &usize| *number != 0 && !neighbors.contains(number);
         let short_id = |number: usize| ShortId::truncated(taken_id.value() + number as u16);
