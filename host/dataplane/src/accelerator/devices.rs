@@ -14,7 +14,6 @@ use super::activity::Activity;
 use super::limits::Limit;
 use super::tails::Tails;
 use crate::config::Context;
-use crate::kernel_traffic::DeviceCounters;
 
 /// Chooses the devices by their traffic
 #[derive(Debug)]
@@ -46,26 +45,25 @@ pub(super) struct Installer {
 impl Selection {
     /// Begins with the devices that have the programs of an earlier process
     pub(super) async fn new(context: &Context, is_tunnel_shared: bool) -> Self {
-        let mut activity = Activity::default();
-        activity.record(DeviceCounters::read().frames(), Instant::now());
-        for device in leftovers(context).await {
-            activity.activate(device.name.as_str());
-        }
-        Self {
+        let mut selection = Self {
             is_tunnel_shared,
-            activity,
+            activity: Activity::default(),
+        };
+        selection.read_traffic();
+        for device in leftovers(context).await {
+            selection.activity.activate(device.index);
         }
+        selection
     }
 
-    /// Reads the counters; returns true if another device has become active
+    /// Reads the counters; returns true if another device has become active, or if that is unknown
     pub(super) fn read_traffic(&mut self) -> bool {
-        self.activity
-            .record(DeviceCounters::read().frames(), Instant::now())
+        netlink::device_frames().map_or(true, |frames| self.activity.record(frames, Instant::now()))
     }
 
     /// Returns true if a device has carried a frame between the last two readings
     pub(super) fn is_busy(&self, device: &Device) -> bool {
-        self.activity.is_busy(device.name.as_str())
+        self.activity.is_busy(device.index)
     }
 
     /// Returns the devices in their order; none without an active port
@@ -80,7 +78,7 @@ impl Selection {
         let ports = devices
             .iter()
             .filter(|device| device.master == Some(switch.index) && !has_tags(device));
-        let is_active = |device: &&LinkState| self.activity.is_active(device.name.as_str());
+        let is_active = |device: &&LinkState| self.activity.is_active(device.index);
         let as_port = |port: &LinkState| match port.kind == LinkKind::Vxlan {
             true => Device::new(port, Role::Tunnel),
             false => Device::new(port, Role::Port),
