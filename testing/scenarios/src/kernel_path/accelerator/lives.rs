@@ -230,7 +230,11 @@ impl Life {
                 return Ok(Vec::new());
             }
             End::Close => return Ok(Vec::new()),
-            End::HalfClose => actor.shutdown(Shutdown::Write)?,
+            End::HalfClose => {
+                // A FIN behind unacknowledged data is soon repeated, which conntrack takes for the other side's.
+                SockRef::from(&other).set_tcp_quickack(true)?;
+                actor.shutdown(Shutdown::Write)?;
+            }
             End::UnansweredData => {
                 kill_other()?;
                 SockRef::from(&actor).set_tcp_user_timeout(Some(Duration::from_secs(3)))?;
