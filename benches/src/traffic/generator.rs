@@ -23,6 +23,8 @@ const TICKS_OF_PORT: usize = 5;
 const CONNECTIONS_OF_CLIENT: usize = 3;
 const QUERIES_OF_CLIENT: usize = 6;
 
+/// Longest write; the other end reads it before the next one, as a client that keeps up does
+const WRITE_BYTES: usize = 128 << 10;
 const QUERY_BYTES: usize = 40;
 const RESPONSE_BYTES: usize = 100;
 const TIMEOUT_SECONDS: u8 = 10;
@@ -38,10 +40,10 @@ pub(super) struct Generator<'a> {
     done: Work,
 }
 
-/// Room for a reply, which begins with the request
+/// The lengths of a request and of its reply, and room for one write
 struct Message {
-    bytes: Vec<u8>,
-    request_length: usize,
+    lengths: [usize; 2],
+    buffer: Vec<u8>,
 }
 
 enum Sockets<'a> {
@@ -163,19 +165,23 @@ impl Load for Generator<'_> {
 }
 
 impl Message {
-    fn new(request_length: usize, reply_length: usize) -> Self {
+    fn new(request: usize, reply: usize) -> Self {
         Self {
-            bytes: vec![0; reply_length],
-            request_length,
+            lengths: [request, reply],
+            buffer: vec![0; WRITE_BYTES],
         }
     }
 
-    fn trip(&mut self, ends: &[TcpStream; 2]) -> Result<()> {
-        let [mut client, mut server] = ends.each_ref();
-        client.write_all(&self.bytes[..self.request_length])?;
-        server.read_exact(&mut self.bytes[..self.request_length])?;
-        server.write_all(&self.bytes)?;
-        Ok(client.read_exact(&mut self.bytes)?)
+    fn trip(&mut self, [client, server]: &[TcpStream; 2]) -> Result<()> {
+        let directions = [(client, server), (server, client)];
+        for ((mut from, mut to), length) in directions.into_iter().zip(self.lengths) {
+            for start in (0..length).step_by(WRITE_BYTES) {
+                let part = &mut self.buffer[..WRITE_BYTES.min(length - start)];
+                from.write_all(part)?;
+                to.read_exact(part)?;
+            }
+        }
+        Ok(())
     }
 }
 

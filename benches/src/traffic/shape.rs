@@ -129,7 +129,7 @@ pub(crate) fn shapes() -> Vec<Shape> {
         Shape::new("busy", busy, Direct).open_vswitch(0.51).bridge(0.53),
         Shape::new("busy-udp", datagrams, Direct).bridge(0.60),
         Shape::new("replies-4k", downloads(400, 4000), Direct).open_vswitch(0.62).bridge(0.62),
-        Shape::new("replies-1m", downloads(20, 1_000_000), Direct).open_vswitch(0.68).bridge(0.68),
+        Shape::new("replies-1m", downloads(40, 1_000_000), Direct).open_vswitch(0.68).bridge(0.68),
         Shape::new("large", pool_of(160, LONG_MESSAGE), Direct).open_vswitch(0.75).bridge(0.80),
         Shape::new("virtio", pool_of(200, 1200), Direct).virtio(),
         Shape::new("iperf", iperf(1), Direct).bridge(0.78),
