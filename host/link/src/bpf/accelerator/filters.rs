@@ -17,9 +17,10 @@ use rtnetlink::sys::protocols::NETLINK_ROUTE;
 use super::syscall::Hook;
 use crate::events::ingress_filters::{ACCELERATOR_PRIORITY, CLSACT, clsact, empty_filter};
 
-/// Names of the filters; the second says that weaved has added the queue, and so may remove it
-const IN_FOREIGN_QUEUE: &str = "weaved";
-const IN_OWN_QUEUE: &str = "weaved-with-queue";
+const NAME: &str = "weaved";
+
+/// An empty chain says that weaved has added the queue, and so may remove it; unlike a filter, it can always stay
+const MARK_OF_OWN_QUEUE: TcAttribute = TcAttribute::Chain(ACCELERATOR_PRIORITY);
 
 /// The filters of one network on one device
 #[derive(Debug)]
@@ -50,24 +51,16 @@ impl Filters {
     /// Adds a program, in place of that of an earlier process
     pub(super) fn add(&mut self, hook: Hook, program: BorrowedFd<'_>) -> io::Result<()> {
         let queue = Route::NewQueueDiscipline(clsact(self.device));
-        let owns_queue = match self.change(&queue, NLM_F_CREATE | NLM_F_EXCL) {
-            Ok(()) => true,
+        match self.change(&queue, NLM_F_CREATE | NLM_F_EXCL) {
+            Ok(()) => self.change(&Route::NewTrafficChain(self.mark()), NLM_F_CREATE)?,
             // The queue `ingress` would take the filters of both hooks for its own.
             Err(RequestError::Kernel(Errno::EEXIST))
-                if Self::devices_with_queue()?.contains(&self.device) =>
-            {
-                self.all()?.iter().any(is_in_own_queue)
-            }
+                if Self::devices_with_queue()?.contains(&self.device) => {}
             Err(error) => return Err(error.into()),
-        };
-        let name = if owns_queue {
-            IN_OWN_QUEUE
-        } else {
-            IN_FOREIGN_QUEUE
-        };
+        }
         let options = [
             TcFilterBpfOption::ProgFd(program.as_raw_fd().cast_unsigned()),
-            TcFilterBpfOption::ProgName(name.to_owned()),
+            TcFilterBpfOption::ProgName(NAME.to_owned()),
             TcFilterBpfOption::Flags(TcBpfFlags::DirectAction),
         ];
         let mut filter = self.message(hook);
@@ -75,8 +68,8 @@ impl Filters {
             .attributes
             .push(TcAttribute::Options(options.map(TcOption::Bpf).into()));
         let added = self.change(&Route::NewTrafficFilter(filter), NLM_F_CREATE | NLM_F_REPLACE);
-        if added.is_err() && owns_queue {
-            self.remove_empty_queue()?;
+        if added.is_err() {
+            self.remove_unused_queue()?;
         }
         Ok(added?)
     }
@@ -95,25 +88,33 @@ impl Filters {
 
     /// Removes both filters, and the queue if weaved has added it and nobody else uses it
     pub(super) fn remove(&mut self) -> io::Result<()> {
-        let mut owns_queue = false;
         for hook in [Hook::Ingress, Hook::Egress] {
-            let filters = self.of_hook(hook)?;
-            if let Some(filter) = filters.iter().find(|filter| self.is_own(filter)) {
-                owns_queue |= is_in_own_queue(filter);
+            if self.of_hook(hook)?.iter().any(|filter| self.is_own(filter)) {
                 self.change(&Route::DelTrafficFilter(self.message(hook)), 0)?;
             }
         }
-        if owns_queue {
-            self.remove_empty_queue()?;
+        self.remove_unused_queue()
+    }
+
+    fn remove_unused_queue(&mut self) -> io::Result<()> {
+        let is_own = self.change(&Route::GetTrafficChain(self.mark()), 0).is_ok();
+        if is_own && self.of_hook(Hook::Ingress)?.is_empty() && self.of_hook(Hook::Egress)?.is_empty() {
+            self.change(&Route::DelQueueDiscipline(clsact(self.device)), 0)?;
         }
         Ok(())
     }
 
-    fn remove_empty_queue(&mut self) -> io::Result<()> {
-        if self.all()?.is_empty() {
-            self.change(&Route::DelQueueDiscipline(clsact(self.device)), 0)?;
-        }
-        Ok(())
+    fn mark(&self) -> TcMessage {
+        let mut chain = self.header(Hook::Ingress);
+        chain.attributes.push(MARK_OF_OWN_QUEUE);
+        chain
+    }
+
+    /// Returns a message about all of a hook
+    fn header(&self, hook: Hook) -> TcMessage {
+        let mut message = TcMessage::with_index(self.device.cast_signed());
+        message.header.parent = self.message(hook).header.parent;
+        message
     }
 
     fn is_own(&self, filter: &TcMessage) -> bool {
@@ -130,14 +131,8 @@ impl Filters {
         filter
     }
 
-    fn all(&mut self) -> io::Result<Vec<TcMessage>> {
-        Ok([self.of_hook(Hook::Ingress)?, self.of_hook(Hook::Egress)?].concat())
-    }
-
     fn of_hook(&mut self, hook: Hook) -> io::Result<Vec<TcMessage>> {
-        let mut request = TcMessage::with_index(self.device.cast_signed());
-        request.header.parent = self.message(hook).header.parent;
-        self.dump(Route::GetTrafficFilter(request))
+        self.dump(Route::GetTrafficFilter(self.header(hook)))
     }
 
     fn dump(&mut self, request: Route) -> io::Result<Vec<TcMessage>> {
@@ -176,8 +171,4 @@ fn options(filter: &TcMessage) -> impl Iterator<Item = &TcFilterBpfOption> {
         };
         Some(option)
     })
-}
-
-fn is_in_own_queue(filter: &TcMessage) -> bool {
-    options(filter).any(|option| matches!(option, TcFilterBpfOption::ProgName(name) if name == IN_OWN_QUEUE))
 }

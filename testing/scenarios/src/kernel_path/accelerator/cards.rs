@@ -24,6 +24,13 @@ pub(super) fn act(lab: &mut Lab) -> Result<()> {
     };
 
     accelerate()?;
+    if is_kernel_before([6, 6]) {
+        // weaved withdraws its filters for that of another program, and has to remember whose the queue is.
+        host.sh("tc filter add dev eth0 egress priority 1 bpf bytecode '1,6 0 0 0'")?;
+        stage.wait_reason("eth0")?;
+        host.sh("tc filter delete dev eth0 egress priority 1")?;
+        accelerate()?;
+    }
     host.stop()?;
     has_only(host, &bare).context("after a stop")?;
 
