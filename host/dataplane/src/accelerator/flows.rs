@@ -13,6 +13,12 @@ use super::tails::Tails;
 /// Longest lease of a flow
 pub(super) const LONG_LEASE: Duration = Duration::from_secs(20);
 
+/// Delay of a change without an event, as in `flows.h`, and so the longest lease of whatever has no witness
+pub(super) const WITNESS_LIFE: Duration = Duration::from_secs(1);
+
+/// First port that Linux gives to clients by default
+const FIRST_CLIENT_PORT: u16 = 32_768;
+
 /// Only judged packets renew an entry of conntrack, so its timeout spans at least this many leases
 const LEASES_PER_TIMEOUT: u32 = 10;
 
@@ -120,9 +126,15 @@ impl Flows {
         let connection = flow.key().connection;
         match conntrack.begin_gaps(&connection, &flow.route().connection, self.is_bridged)? {
             Tracking::Untracked => {
-                // This only selects the flows that share a witness, so a wrong guess costs only speed.
-                let is_reply = connection.source.port() < connection.destination.port();
-                let life = scattered(LONG_LEASE, flow);
+                // This selects the flows that share a witness. If it is wrong, those to several servers would.
+                let ports = [connection.source.port(), connection.destination.port()];
+                let is_reply = ports[0] < ports[1];
+                let has_fixed_ports = connection.transport == Transport::Udp
+                    && ports.iter().all(|port| *port < FIRST_CLIENT_PORT);
+                let life = match has_fixed_ports {
+                    true => WITNESS_LIFE,
+                    false => scattered(LONG_LEASE, flow),
+                };
                 self.count += usize::from(self.table.admit(flow, life, is_reply)?);
                 Ok(None)
             }

@@ -109,6 +109,7 @@ impl fmt::Display for Limit {
                 }
                 match rule.demand {
                     Demand::ShortLeases => write!(f, ", so leases last 10 ms"),
+                    Demand::EachConnection => write!(f, ", so leases last a second"),
                     Demand::EachPacket => Ok(()),
                 }
             }

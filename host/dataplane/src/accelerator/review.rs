@@ -15,12 +15,9 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Interval, sleep};
 
 use super::devices::{Device, Installer, Selection};
-use super::flows::LONG_LEASE;
+use super::flows::{LONG_LEASE, WITNESS_LIFE};
 use super::limits::Limit;
 use super::{READ_INTERVAL, Running, every, lock};
-
-/// Longest lease of a hop, and so the delay of a change without an event; `flows.h` has the same for its witnesses
-const HOP_LEASE: Duration = Duration::from_secs(1);
 
 /// Time for which one round adds programs; the leases of a host with new events wait for the next round
 const INSTALL_TIME: Duration = Duration::from_millis(200);
@@ -244,11 +241,13 @@ impl<'a> Review<'a> {
     fn conditions(&self, rules: &[Obstacle]) -> Conditions {
         let is_short = self.running.context.config.short_leases;
         let life = |way: Way, longest: Duration| {
-            let allowed = rules.iter().filter_map(|rule| match rule.demand {
-                // A device with such a rule has no programs.
-                Demand::EachPacket => (rule.way == way).then_some(Duration::ZERO),
-                Demand::ShortLeases => {
-                    (rule.way == way || matches!(rule.way, Way::Device(_))).then_some(SHORT_LEASE)
+            let allowed = rules.iter().filter_map(|rule| {
+                let is_reached = rule.way == way || matches!(rule.way, Way::Device(_));
+                match rule.demand {
+                    // A device with such a rule has no programs.
+                    Demand::EachPacket => (rule.way == way).then_some(Duration::ZERO),
+                    Demand::ShortLeases => is_reached.then_some(SHORT_LEASE),
+                    Demand::EachConnection => is_reached.then_some(WITNESS_LIFE),
                 }
             });
             allowed.fold(if is_short { SHORT_LEASE } else { longest }, Duration::min)
@@ -259,7 +258,7 @@ impl<'a> Review<'a> {
                 .any(|(device, found)| device.role == role && test(found))
         };
         let mut conditions = Conditions::lasting(Duration::ZERO);
-        conditions.hop_life = life(Way::Tunnel, HOP_LEASE);
+        conditions.hop_life = life(Way::Tunnel, WITNESS_LIFE);
         conditions.switched_life = life(Way::Switched, LONG_LEASE);
         if any(Role::Switch, |found| found.limit.is_none()) {
             conditions.routed_life = life(Way::Routed, LONG_LEASE);

@@ -25,6 +25,17 @@ pub(super) struct Outcome {
     pub(super) may_miss: bool,
     /// It can tell the connections from one client to one port apart
     pub(super) reads_source_port: bool,
+    pub(super) key: Key,
+}
+
+/// The keys by which a rule looks into sets that change without events; in replies, either port can be the client's
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Key {
+    #[default]
+    WithoutPort,
+    /// An address or a port, as the type of the set says
+    OfIpset,
+    WithPort,
 }
 
 /// Returns a set by its name, if it is known; it also gets the registers, from the start of the key
@@ -33,6 +44,7 @@ pub(super) type FindSet<'a> = &'a mut dyn FnMut(&str, &[Bits]) -> Option<Arc<Set
 pub(super) fn evaluate(steps: &[Step], packet: &Packet, find_set: FindSet<'_>) -> Outcome {
     let mut machine = Machine {
         registers: [Bits::STEADY; REGISTER_BYTES],
+        has_port: [false; REGISTER_BYTES],
         outcome: Outcome::default(),
     };
     for step in steps {
@@ -57,6 +69,8 @@ pub(super) fn may_act(steps: &[Step], packet: &Packet) -> bool {
 
 struct Machine {
     registers: [Bits; REGISTER_BYTES],
+    /// For each byte of the registers
+    has_port: [bool; REGISTER_BYTES],
     outcome: Outcome,
 }
 
@@ -66,7 +80,7 @@ impl Machine {
         match step {
             Step::Load(field, to) => {
                 self.outcome.reads_source_port |= field.has_source_port();
-                self.write(*to, packet.load(field));
+                self.write(*to, packet.load(field), field.has_port());
             }
             Step::Store(field, from) => {
                 // To set some bits, nft writes back those around them. A lease can repeat only a change of steady ones.
@@ -82,7 +96,7 @@ impl Machine {
                 let result = operands
                     .map(|((bits, mask), xor)| bits.masked(*mask, *xor))
                     .collect();
-                self.write(*to, result);
+                self.write(*to, result, self.has_port(*from, mask.len()));
             }
             Step::Use(from, length) => self.depend_on_bytes(*from, *length),
             Step::Insert(from, set) => {
@@ -121,6 +135,12 @@ impl Machine {
                 self.outcome.verdicts.extend(verdicts);
                 return truth;
             }
+            Step::Ipset(parts) => {
+                let key = if *parts == 1 { Key::OfIpset } else { Key::WithPort };
+                self.outcome.key = self.outcome.key.max(key);
+                self.depend_on(Some(Cause::ChangingSet));
+                return Truth::Maybe;
+            }
             Step::Condition(cause) => {
                 self.depend_on(cause.clone());
                 return Truth::Maybe;
@@ -156,6 +176,9 @@ impl Machine {
         // An element can expire, or fail by its own limit.
         if set.cause.is_some() {
             truth = truth.min(Truth::Maybe);
+            if self.has_port(from, set.key_length) {
+                self.outcome.key = Key::WithPort;
+            }
         }
         if truth == Truth::Maybe {
             self.depend_on(set.cause.clone());
@@ -184,9 +207,16 @@ impl Machine {
         rest.get(..length).unwrap_or(rest)
     }
 
-    fn write(&mut self, to: Register, mut value: Vec<Bits>) {
+    fn has_port(&self, from: Register, length: usize) -> bool {
+        self.has_port.iter().skip(from).take(length).any(|byte| *byte)
+    }
+
+    fn write(&mut self, to: Register, mut value: Vec<Bits>, has_port: bool) {
         // The kernel clears the rest of the last word, which becomes a part of concatenated keys.
         value.resize(value.len().next_multiple_of(4), Bits::exactly(0));
+        for byte in self.has_port.iter_mut().skip(to).take(value.len()) {
+            *byte = has_port;
+        }
         for (register, bits) in self.registers.iter_mut().skip(to).zip(value) {
             *register = bits;
         }

@@ -86,6 +86,7 @@ impl RuleSurvey {
                 continue;
             }
             let programs = ProgramSurvey::read(&traffic, &mut findings);
+            findings.settle_doubts();
             let is_repeated = |obstacle: &Obstacle| {
                 let mut routed = obstacle.clone();
                 routed.way = Way::Routed;

@@ -27,6 +27,8 @@ pub enum Demand {
     ShortLeases,
     /// The verdict about one packet says nothing about the next
     EachPacket,
+    /// The verdict on one connection may say nothing about the others of its client, so each needs one every second
+    EachConnection,
 }
 
 /// A part of the packet filter that restricts the shortcuts on a way; it is displayed as a clause
@@ -43,6 +45,8 @@ pub struct Obstacle {
 /// The property that makes an obstacle; the greatest of a rule is reported, so they are in the order of their demands
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Cause {
+    Marking,
+    ChangingPorts,
     ChangingSet,
     Time,
     Socket,
@@ -74,6 +78,7 @@ impl Cause {
 
     pub(super) const fn demand(&self) -> Demand {
         match self {
+            Self::Marking | Self::ChangingPorts => Demand::EachConnection,
             Self::Unreadable
             | Self::Legacy
             | Self::Unknown(_)
@@ -100,6 +105,8 @@ impl fmt::Display for Obstacle {
             Cause::Unreadable => "cannot be read",
             Cause::Legacy => "has rules that weaved cannot read",
             Cause::Unknown(name) => &format!("uses {name:?}, which weaved does not know"),
+            Cause::Marking => "marks single connections",
+            Cause::ChangingPorts => "may look up ports in a set whose changes the kernel does not report",
             Cause::ChangingSet => "looks up source ports in a set whose changes the kernel does not report",
             Cause::Time => "depends on source ports and on the time",
             Cause::Socket => "depends on sockets",

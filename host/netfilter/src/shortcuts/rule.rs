@@ -34,6 +34,8 @@ pub(super) enum Step {
         is_inverted: bool,
     },
     VerdictMap(Register, String),
+    /// A lookup in a set of ipset, whose key has so many parts
+    Ipset(u8),
     /// A condition with an open result; without a cause, it is the same for all packets of a lease
     Condition(Option<Cause>),
     /// Anything but counting, logging and a verdict
@@ -93,6 +95,17 @@ impl Field {
             Self::Payload {
                 layer: Layer::Transport,
                 offset: 0..2,
+                ..
+            }
+        )
+    }
+
+    pub(super) const fn has_port(&self) -> bool {
+        matches!(
+            self,
+            Self::Payload {
+                layer: Layer::Transport,
+                offset: 0..4,
                 ..
             }
         )

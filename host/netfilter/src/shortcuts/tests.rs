@@ -20,7 +20,7 @@ fn layout(is_bridge: bool) -> Layout {
     }
 }
 
-/// Returns the ways with obstacles: `!` marks one that needs each packet, and `?` one with short leases
+/// Returns the ways with obstacles: `!` needs each packet, `?` short leases, and `~` a verdict on each connection
 fn summary(is_bridge: bool) -> String {
     let survey = RuleSurvey::read(&layout(is_bridge));
     let mut ways = Vec::from_iter(survey.obstacles().iter().map(|obstacle| {
@@ -31,10 +31,10 @@ fn summary(is_bridge: bool) -> String {
             Way::Outside => "outside",
             Way::Device(name) => name.as_str(),
         };
-        let mark = if obstacle.demand == Demand::EachPacket {
-            '!'
-        } else {
-            '?'
+        let mark = match obstacle.demand {
+            Demand::EachPacket => '!',
+            Demand::ShortLeases => '?',
+            Demand::EachConnection => '~',
         };
         format!("{way}{mark}")
     }));
@@ -120,6 +120,14 @@ fn plain_set_changes_without_events_once_any_rule_writes_to_it() {
 fn finds_the_same_obstacles_with_each_variant_of_iptables() {
     isolated(|| async {
         for program in ["iptables-nft", "iptables-legacy", "ip6tables-legacy"] {
+            let family = if program.starts_with("ip6") {
+                "inet6"
+            } else {
+                "inet"
+            };
+            sh(&format!(
+                "ipset create hosts hash:ip family {family}; ipset create sockets hash:ip,port family {family}"
+            ));
             let restore = |rules: &str| {
                 sh(&format!(
                     "{program}-restore -w <<END\n*filter\n:own -\n{}\nCOMMIT\nEND",
@@ -133,7 +141,11 @@ fn finds_the_same_obstacles_with_each_variant_of_iptables() {
                 restore(rules);
                 assert_eq!(compared(&summary(false)), compared(expected), "{program} {rules}");
             }
+            sh("ipset create ports bitmap:port range 1-65535");
+            restore("-A FORWARD -m set --match-set ports src -j DROP");
+            assert_eq!(summary(false), "routed~", "{program}");
             restore("-X own");
+            sh("until ipset destroy; do sleep 0.1; done");
             assert_eq!(summary(true), "");
         }
     });

@@ -3,8 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use netlink::netfilter::has_ipset_of_ports;
+
 use super::bits::Bits;
-use super::evaluate::{evaluate, may_act};
+use super::evaluate::{Key, Outcome, evaluate, may_act};
 use super::obstacle::{Cause, Obstacle, Way};
 use super::packet::Packet;
 use super::rule::{Set, Step, Verdict};
@@ -32,9 +34,42 @@ pub(super) trait TableSource {
 pub(super) struct Findings {
     pub(super) obstacles: BTreeSet<Obstacle>,
     pub(super) untracks_connections: bool,
+    /// The ways on which any chain may drop a packet of a connection
+    dropping: BTreeSet<Way>,
+    /// The rules that may lead such a drop to a single connection
+    doubts: BTreeSet<(Way, String, Cause)>,
+    /// Read when a rule needs it
+    has_ipset_of_ports: Option<bool>,
 }
 
 impl Findings {
+    /// Turns doubts into obstacles, once all tables are read
+    pub(super) fn settle_doubts(&mut self) {
+        // Routed packets also pass the hooks of the switch.
+        let passes = |way: &Way, part: &Way| way == part || matches!(part, Way::Switched | Way::Device(_));
+        for (way, subject, cause) in std::mem::take(&mut self.doubts) {
+            let is_meeting = |dropping: &Way| passes(&way, dropping) || passes(dropping, &way);
+            let is_named = self
+                .obstacles
+                .iter()
+                .any(|known| known.way == way && known.subject == subject);
+            // The lease of a hop lasts a second anyway.
+            if way != Way::Tunnel && !is_named && self.dropping.iter().any(is_meeting) {
+                self.add(way, &subject, &cause);
+            }
+        }
+    }
+
+    fn may_have_port(&mut self, key: Key) -> bool {
+        match key {
+            Key::WithoutPort => false,
+            Key::OfIpset => *self
+                .has_ipset_of_ports
+                .get_or_insert_with(|| has_ipset_of_ports().unwrap_or(true)),
+            Key::WithPort => true,
+        }
+    }
+
     pub(super) fn add(&mut self, way: Way, subject: &str, cause: &Cause) {
         if way == Way::Switched {
             self.add(Way::Routed, subject, cause);
@@ -67,6 +102,7 @@ pub(super) fn walk(
         };
         let reaches_policy = walk.visit(chain, 0).may_return;
         if walk.may_drop || (drops_rest && reaches_policy) {
+            walk.findings.dropping.insert(packet.way.clone());
             for (chain, cause) in std::mem::take(&mut walk.selective) {
                 walk.add(&chain, &cause);
             }
@@ -130,7 +166,10 @@ impl Walk<'_> {
         }
         let outcome = evaluate(steps, self.packet, &mut |name, key| self.table.set(name, key));
         self.findings.untracks_connections |= outcome.untracks && !self.packet.is_vxlan();
-        self.report(chain, outcome.effect_cause);
+        self.report(chain, outcome.effect_cause.clone());
+        if outcome.has_effect {
+            self.note_selection(chain, &outcome, false);
+        }
         passage.acts |= outcome.has_effect;
 
         let mut goes_on = outcome.may_miss || outcome.verdicts.is_empty();
@@ -156,15 +195,29 @@ impl Walk<'_> {
             // A limit before a jump to a chain that only logs decides nothing.
             if target.acts || leaves_chain {
                 self.report(chain, outcome.cause.clone());
-                let is_selective = |cause: &&Cause| {
-                    cause.is_silent_change() && (cause.is_of_connection() || outcome.reads_source_port)
-                };
-                let cause = outcome.cause.as_ref().filter(is_selective);
-                self.selective
-                    .extend(cause.map(|cause| (chain.to_owned(), cause.clone())));
+                self.note_selection(chain, &outcome, true);
             }
         }
         goes_on
+    }
+
+    /// Notes a rule whose verdict or effect can change for one connection of a client without an event
+    fn note_selection(&mut self, chain: &str, outcome: &Outcome, is_verdict: bool) {
+        let Some(cause) = outcome.cause.as_ref().filter(|cause| cause.is_silent_change()) else {
+            return;
+        };
+        let is_selective = cause.is_of_connection() || outcome.reads_source_port;
+        let doubt = match (is_selective, is_verdict) {
+            (true, true) => return self.selective.push((chain.to_owned(), cause.clone())),
+            // A mark leads to a drop only through another rule, and mostly it selects a route.
+            (true, false) => Cause::Marking,
+            (false, _) if self.findings.may_have_port(outcome.key) => Cause::ChangingPorts,
+            (false, _) => return,
+        };
+        let subject = self.subject(chain);
+        self.findings
+            .doubts
+            .insert((self.packet.way.clone(), subject, doubt));
     }
 
     fn report(&mut self, chain: &str, cause: Option<Cause>) {
@@ -174,7 +227,11 @@ impl Walk<'_> {
     }
 
     fn add(&mut self, chain: &str, cause: &Cause) {
-        let subject = format!("chain {} of {}", chain.escape_debug(), self.table.title());
+        let subject = self.subject(chain);
         self.findings.add(self.packet.way.clone(), &subject, cause);
+    }
+
+    fn subject(&self, chain: &str) -> String {
+        format!("chain {} of {}", chain.escape_debug(), self.table.title())
     }
 }

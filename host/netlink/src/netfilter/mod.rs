@@ -3,6 +3,7 @@
 mod batch;
 mod compat;
 mod conntrack;
+mod ipset;
 mod packet_log;
 mod ruleset;
 mod socket;
@@ -17,6 +18,7 @@ pub use conntrack::{
     Timeout, Tracking, Transport, accounts_connections, forget_datagrams, forget_unanswered,
     tracked_connections,
 };
+pub use ipset::has_ipset_of_ports;
 pub use netlink_packet_netfilter::nftables;
 pub use packet_log::{LoggedPacket, PacketLog};
 pub use ruleset::NftRuleset;

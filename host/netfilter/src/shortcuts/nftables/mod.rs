@@ -61,15 +61,14 @@ struct ReachedSet {
 }
 
 impl NftSurvey {
-    /// Reads one generation of the rules; returns none if that fails
+    /// Reads one generation of the rules into empty findings; returns none if that fails
     pub(super) fn read(traffic: &Traffic, findings: &mut Findings) -> Option<Self> {
         let mut partial = Findings::default();
         for _ in 0..ATTEMPTS {
             let mut found = Findings::default();
             match Self::try_read(traffic, &mut found) {
                 Ok(survey) => {
-                    findings.obstacles.append(&mut found.obstacles);
-                    findings.untracks_connections |= found.untracks_connections;
+                    *findings = found;
                     return Some(survey);
                 }
                 Err(error) => log::debug!("cannot read the rules of nftables: {error}"),

@@ -26,7 +26,8 @@ const XT_CONNMARK_RESTORE: u8 = 2;
 const XT_CT_NOTRACK: u16 = 1;
 /// Offset of the name of a timeout policy in `xt_ct_target_info_v1`
 const CT_TIMEOUT_AT: usize = 28;
-/// Offset of `xt_set_info.flags`, and its bit for a source as the second part of a key
+/// Offsets of `xt_set_info.dim` and `flags`, and the bit for a source as the second part of a key
+const SET_PARTS_AT: usize = 2;
 const SET_FLAGS_AT: usize = 3;
 const IPSET_DIM_TWO_SRC: u8 = 1 << 2;
 
@@ -121,7 +122,7 @@ impl Extension<'_> {
 
     /// `xt_set_info`; in the types of sets that have addresses and ports, a port comes second
     fn ipset(&self) -> Option<Vec<Step>> {
-        let mut steps = vec![Step::Condition(Some(Cause::ChangingSet))];
+        let mut steps = vec![Step::Ipset(self.byte(SET_PARTS_AT)?)];
         if self.revision == 0 || self.byte(SET_FLAGS_AT)? & IPSET_DIM_TWO_SRC != 0 {
             steps.push(Step::Load(Field::transport(SOURCE_PORT, 2), 0));
         }
