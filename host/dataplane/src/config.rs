@@ -10,6 +10,7 @@ use overlay::MacTable;
 use tokio::sync::mpsc;
 
 use crate::event::Event;
+use crate::kernel_traffic::LatestCounters;
 use crate::strays::Strays;
 use crate::switch_drops::SwitchDrops;
 
@@ -84,6 +85,7 @@ pub(crate) struct Context {
     pub(crate) switch_index: AtomicU32,
     /// Last known index of the TAP; 0 for none
     pub(crate) tap_index: AtomicU32,
+    pub(crate) counters: LatestCounters,
 }
 
 impl Context {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use crate::datapath::is_tunnel;
@@ -32,12 +33,26 @@ pub fn sent_frames() -> Option<u64> {
     DeviceCounters::read().sent_by_tunnels()
 }
 
+/// The last reading, which costs half a millisecond with 200 containers
+#[derive(Debug, Default)]
+pub(crate) struct LatestCounters(Mutex<Option<(Instant, Arc<DeviceCounters>)>>);
+
+impl LatestCounters {
+    /// Returns a reading of at most this age
+    pub(crate) fn get(&self, max_age: Duration) -> Arc<DeviceCounters> {
+        let mut latest = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        latest.take_if(|(time, _counters)| time.elapsed() >= max_age);
+        let (_time, counters) = latest.get_or_insert_with(|| (Instant::now(), DeviceCounters::read().into()));
+        Arc::clone(counters)
+    }
+}
+
 /// One reading of the counters of all devices
 #[derive(Debug)]
 pub(crate) struct DeviceCounters(String);
 
 impl DeviceCounters {
-    pub(crate) fn read() -> Self {
+    fn read() -> Self {
         Self(fs::read_to_string(DEVICES_FILE).unwrap_or_default())
     }
 
@@ -47,19 +62,31 @@ impl DeviceCounters {
         self.tunnels().filter_map(with_key).collect()
     }
 
+    /// Returns the name of each device, and the number of its frames in both directions
+    pub(crate) fn frames(&self) -> impl Iterator<Item = (&str, u64)> {
+        let both = |(name, received, sent): (_, u64, _)| (name, received.wrapping_add(sent));
+        self.devices().map(both)
+    }
+
     /// Returns the sum over all VXLAN devices of weaved; none without such a device
-    fn sent_by_tunnels(&self) -> Option<u64> {
+    pub(crate) fn sent_by_tunnels(&self) -> Option<u64> {
         self.tunnels().map(|(_, sent)| sent).reduce(u64::wrapping_add)
     }
 
     /// Returns the name of each VXLAN device of weaved, and the number of frames that it has sent
     fn tunnels(&self) -> impl Iterator<Item = (&str, u64)> {
-        let devices = self.0.lines().filter_map(|line| {
+        let devices = self.devices().map(|(name, _received, sent)| (name, sent));
+        devices.filter(|(name, _sent)| is_tunnel(name))
+    }
+
+    /// Returns the name of each device, and the numbers of its received and sent frames
+    fn devices(&self) -> impl Iterator<Item = (&str, u64, u64)> {
+        self.0.lines().filter_map(|line| {
             let (name, counters) = line.trim_start().split_once(':')?;
             // Each direction has eight columns, of which the second counts frames.
-            Some((name, counters.split_whitespace().nth(9)?.parse().ok()?))
-        });
-        devices.filter(|(name, _sent)| is_tunnel(name))
+            let mut frames = counters.split_whitespace().skip(1).step_by(8);
+            Some((name, frames.next()?.parse().ok()?, frames.next()?.parse().ok()?))
+        })
     }
 }
 
@@ -83,5 +110,11 @@ vxw000000000002:     100       1    0    0    0     0          0         0      
         let sent = |devices: &str| DeviceCounters(devices.to_owned()).sent_by_tunnels();
         assert_eq!(sent(DEVICES), Some(4));
         assert_eq!(sent(&DEVICES[..DEVICES.find("vxlan").unwrap()]), None);
+    }
+
+    #[test]
+    fn sums_both_directions_of_a_device() {
+        let counters = DeviceCounters(DEVICES.to_owned());
+        assert_eq!(counters.frames().nth(1), Some(("eth0", 17_000)));
     }
 }

@@ -5,7 +5,7 @@
 //!
 //! All requests block: the kernel handles each within the call that sends it, and may wait there for a lock.
 
-mod device_counters;
+mod drops;
 mod ipsec;
 mod messages;
 pub mod netfilter;
@@ -13,7 +13,7 @@ mod requests;
 mod sockets;
 mod xfrm;
 
-pub use device_counters::{DeviceCounter, device_drops, device_frames};
+pub use drops::{DeviceCounter, device_drops};
 pub use ipsec::IpsecPolicies;
 pub use messages::{HEADER, Message, Messages, Truncated, attribute, each_attribute};
 pub use requests::{DATAGRAM, RequestError, Requests};

@@ -3,7 +3,7 @@
 //! Adding the programs to a device holds the kernel's lock for devices, and so does deleting a device that has them.
 //! So a container that starts and ends without much traffic never gets them.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 /// Frames in both directions together that make a device active, and the time in which they have to pass
@@ -15,8 +15,9 @@ const WINDOW: Duration = Duration::from_secs(60);
 pub(super) struct Activity {
     /// None before the first reading
     window_start: Option<Instant>,
-    /// By their indexes
-    devices: BTreeMap<u32, Device>,
+    readings: u64,
+    /// Each with the number of the last reading that had it
+    devices: HashMap<String, (Device, u64)>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,35 +47,50 @@ impl Device {
 
 impl Activity {
     /// Records the counters of all devices; returns true if one has become active
-    pub(super) fn record(&mut self, counters: Vec<(u32, u64)>, now: Instant) -> bool {
+    pub(super) fn record<'a>(
+        &mut self,
+        counters: impl Iterator<Item = (&'a str, u64)>,
+        now: Instant,
+    ) -> bool {
         let is_first = self.window_start.is_none();
         let is_new_window = self.window_start.is_none_or(|start| now - start >= WINDOW);
         if is_new_window {
             self.window_start = Some(now);
         }
+        self.readings += 1;
         let mut has_newcomer = false;
-        let next = |(index, frames)| {
-            // The frames of a device that is older than weaved may have any age.
-            let new = Device::Quiet(if is_first { frames } else { 0 });
-            let before = self.devices.get(&index).copied().unwrap_or(new);
-            let device = before.after(frames, is_new_window);
-            has_newcomer |= device.is_active() && !before.is_active();
-            (index, device)
-        };
-        self.devices = counters.into_iter().map(next).collect();
+        for (name, frames) in counters {
+            let Some((device, reading)) = self.devices.get_mut(name) else {
+                // The frames of a device that is older than weaved may have any age.
+                let start = if is_first { frames } else { 0 };
+                let device = Device::Quiet(start).after(frames, false);
+                has_newcomer |= device.is_active();
+                self.devices.insert(name.to_owned(), (device, self.readings));
+                continue;
+            };
+            let was_active = device.is_active();
+            *device = device.after(frames, is_new_window);
+            *reading = self.readings;
+            has_newcomer |= device.is_active() && !was_active;
+        }
+        self.devices
+            .retain(|_name, (_device, reading)| *reading == self.readings);
         has_newcomer
     }
 
-    pub(super) fn activate(&mut self, index: u32) {
-        self.devices.insert(index, Device::Active([0; 2]));
+    pub(super) fn activate(&mut self, name: &str) {
+        self.devices
+            .insert(name.to_owned(), (Device::Active([0; 2]), self.readings));
     }
 
-    pub(super) fn is_active(&self, index: u32) -> bool {
-        self.devices.get(&index).is_some_and(|device| device.is_active())
+    pub(super) fn is_active(&self, name: &str) -> bool {
+        self.devices
+            .get(name)
+            .is_some_and(|(device, _reading)| device.is_active())
     }
 
-    pub(super) fn is_busy(&self, index: u32) -> bool {
-        matches!(self.devices.get(&index), Some(Device::Active([older, last])) if older != last)
+    pub(super) fn is_busy(&self, name: &str) -> bool {
+        matches!(self.devices.get(name), Some((Device::Active([older, last]), _reading)) if older != last)
     }
 }
 
@@ -88,10 +104,10 @@ mod tests {
         let start = Instant::now();
         let mut is_active_with = |frames: Option<u64>, windows| {
             activity.record(
-                Vec::from_iter(frames.map(|frames| (1, frames))),
+                frames.map(|frames| ("port", frames)).into_iter(),
                 start + WINDOW * windows,
             );
-            activity.is_active(1)
+            activity.is_active("port")
         };
         assert!(!is_active_with(Some(1000), 0));
         assert!(!is_active_with(Some(1063), 1));
@@ -106,7 +122,7 @@ mod tests {
     fn only_a_device_that_becomes_active_is_news() {
         let mut activity = Activity::default();
         let now = Instant::now();
-        let news = [0, 63, 64, 1000].map(|frames| activity.record(vec![(1, frames)], now));
+        let news = [0, 63, 64, 1000].map(|frames| activity.record([("port", frames)].into_iter(), now));
         assert_eq!(news, [false, false, true, false]);
     }
 }

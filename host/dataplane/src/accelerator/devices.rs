@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use link::accelerator::{Company, Programs, Role};
 use link::{AcceleratedPort, Feature, LinkKind, LinkState, Links, NetlinkError};
 use model::IfName;
 use tokio::task::spawn_blocking;
 
+use super::READ_INTERVAL;
 use super::activity::Activity;
 use super::limits::Limit;
 use super::tails::Tails;
@@ -45,25 +46,27 @@ pub(super) struct Installer {
 impl Selection {
     /// Begins with the devices that have the programs of an earlier process
     pub(super) async fn new(context: &Context, is_tunnel_shared: bool) -> Self {
-        let mut selection = Self {
-            is_tunnel_shared,
-            activity: Activity::default(),
-        };
-        selection.read_traffic();
+        let mut activity = Activity::default();
+        activity.record(context.counters.get(Duration::ZERO).frames(), Instant::now());
         for device in leftovers(context).await {
-            selection.activity.activate(device.index);
+            activity.activate(device.name.as_str());
         }
-        selection
+        Self {
+            is_tunnel_shared,
+            activity,
+        }
     }
 
-    /// Reads the counters; returns true if another device has become active, or if that is unknown
-    pub(super) fn read_traffic(&mut self) -> bool {
-        netlink::device_frames().map_or(true, |frames| self.activity.record(frames, Instant::now()))
+    /// Reads the counters; returns true if another device has become active
+    pub(super) fn read_traffic(&mut self, context: &Context) -> bool {
+        // The heartbeats need a reading that often anyway.
+        let counters = context.counters.get(READ_INTERVAL / 2);
+        self.activity.record(counters.frames(), Instant::now())
     }
 
     /// Returns true if a device has carried a frame between the last two readings
     pub(super) fn is_busy(&self, device: &Device) -> bool {
-        self.activity.is_busy(device.index)
+        self.activity.is_busy(device.name.as_str())
     }
 
     /// Returns the devices in their order; none without an active port
@@ -78,7 +81,7 @@ impl Selection {
         let ports = devices
             .iter()
             .filter(|device| device.master == Some(switch.index) && !has_tags(device));
-        let is_active = |device: &&LinkState| self.activity.is_active(device.index);
+        let is_active = |device: &&LinkState| self.activity.is_active(device.name.as_str());
         let as_port = |port: &LinkState| match port.kind == LinkKind::Vxlan {
             true => Device::new(port, Role::Tunnel),
             false => Device::new(port, Role::Port),

@@ -211,7 +211,7 @@ impl Progress {
             .is_ok_and(|chosen| !chosen.is_empty())
         {
             readings.tick().await;
-            selection.read_traffic();
+            selection.read_traffic(&context);
             let _keeps_its_subscription = conntrack.as_ref().map(ConntrackListener::renew);
         }
         let loaded = spawn_blocking(move || link::accelerator::load(tunnels)).await?;

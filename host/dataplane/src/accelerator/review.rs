@@ -25,7 +25,7 @@ const INSTALL_TIME: Duration = Duration::from_millis(200);
 /// Time in which frames leave the kernel's queues; those that wait for a tunnel need its programs
 const QUEUE_TIME: Duration = Duration::from_millis(20);
 
-/// Interval of reviews on a host without traffic, which only keep the status current
+/// Time without traffic after which no lease holds, and the interval of the reviews that keep the status current
 const QUIET_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Time until the next attempt to add the programs to a device; a failed one can cause events, which end all leases
@@ -41,6 +41,7 @@ pub(super) struct Review<'a> {
     has_ipsec: bool,
     /// Events that no complete round has handled
     changes: Changes,
+    last_traffic: Instant,
 }
 
 #[derive(Debug, Default)]
@@ -65,6 +66,7 @@ impl<'a> Review<'a> {
             rules: None,
             has_ipsec: false,
             changes,
+            last_traffic: Instant::now(),
         }
     }
 
@@ -75,6 +77,8 @@ impl<'a> Review<'a> {
             let begun = Instant::now();
             let reviewed = self.review().await;
             let spent = begun.elapsed();
+            let is_quiet = self.last_traffic.elapsed() >= QUIET_INTERVAL;
+            self.running.revoker.set_dormant(is_quiet);
             let has_installed = match reviewed {
                 Ok(()) => self.install().await,
                 Err(error) => {
@@ -99,12 +103,15 @@ impl<'a> Review<'a> {
                 _now = readings.tick() => {}
                 () = self.running.revoker.needs_review() => return,
             }
-            let has_newcomer = self.selection.read_traffic();
+            let has_newcomer = self.selection.read_traffic(&self.running.context);
             let has_traffic = |device: &Device| {
                 matches!(device.role, Role::Port | Role::Switch) && self.selection.is_busy(device)
             };
-            if has_newcomer || self.devices.keys().any(has_traffic) || reviewed_at.elapsed() >= QUIET_INTERVAL
-            {
+            if has_newcomer || self.devices.keys().any(has_traffic) {
+                self.last_traffic = Instant::now();
+                return;
+            }
+            if reviewed_at.elapsed() >= QUIET_INTERVAL {
                 return;
             }
         }

@@ -4,7 +4,7 @@
 //! the programs' deadline, so that no lease outlasts a weaved that is frozen or killed.
 
 use std::os::fd::{AsFd as _, OwnedFd};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Condvar, Mutex, Weak};
 use std::time::Duration;
 use std::{io, thread};
 
@@ -24,6 +24,9 @@ const VOUCHED_TIME: Duration = Duration::from_millis(240);
 /// Milliseconds between two looks on a host without events
 const LOOK_INTERVAL: u16 = 100;
 
+/// The same while no lease may hold; the events must not overflow, nor the subscription to conntrack lapse
+const DORMANT_INTERVAL: Duration = Duration::from_secs(1);
+
 /// Pause after events, so that those of a burst share one wake-up
 const BURST_PAUSE: Duration = Duration::from_millis(3);
 
@@ -32,6 +35,7 @@ const BURST_PAUSE: Duration = Duration::from_millis(3);
 pub(super) struct Revoker {
     state: Mutex<State>,
     review: Notify,
+    awake: Condvar,
 }
 
 #[derive(Debug)]
@@ -44,6 +48,7 @@ struct State {
     granted: Option<Conditions>,
     /// Events since the last review began
     unreviewed: Changes,
+    is_dormant: bool,
     is_stopped: bool,
 }
 
@@ -66,9 +71,11 @@ impl Revoker {
                 survey: None,
                 granted: None,
                 unreviewed: Changes::default(),
+                is_dormant: false,
                 is_stopped: false,
             }),
             review: Notify::new(),
+            awake: Condvar::new(),
         });
         let weak = Arc::downgrade(&revoker);
         let thread = thread::Builder::new().name("leases".to_owned());
@@ -121,6 +128,17 @@ impl Revoker {
         state.write();
     }
 
+    /// Ends the deadline, or has it moved again; a host without traffic is spared the wake-ups
+    pub(super) fn set_dormant(&self, is_dormant: bool) {
+        let mut state = lock(&self.state);
+        state.is_dormant = is_dormant;
+        if is_dormant {
+            state.terms.vouch_until(Duration::ZERO);
+            state.write();
+        }
+        self.awake.notify_one();
+    }
+
     /// Has the programs leave all packets alone for good
     pub(super) fn stop(&self) {
         let mut state = lock(&self.state);
@@ -162,9 +180,21 @@ impl Revoker {
             state.unreviewed.merge(&changes);
             self.review.notify_one();
         }
-        state.terms.vouch_until(now + VOUCHED_TIME);
+        if !state.is_dormant {
+            state.terms.vouch_until(now + VOUCHED_TIME);
+        }
         state.write();
         Some(changes)
+    }
+
+    /// Waits while the host is dormant, but not beyond the next look; returns false if it is not
+    fn doze(&self) -> bool {
+        let state = lock(&self.state);
+        let is_dormant = state.is_dormant;
+        let _awake_or_due = self
+            .awake
+            .wait_timeout_while(state, DORMANT_INTERVAL, |state| state.is_dormant);
+        is_dormant
     }
 }
 
@@ -190,6 +220,9 @@ fn follow(revoker: &Weak<Revoker>, readiness: &OwnedFd, conntrack: Option<&Connt
         earlier = changes;
         if earlier == Changes::default() {
             let _keeps_its_subscription = conntrack.map(ConntrackListener::renew);
+            if revoker.upgrade().is_some_and(|revoker| revoker.doze()) {
+                continue;
+            }
             let _or_interrupted = poll(
                 &mut [PollFd::new(readiness.as_fd(), PollFlags::POLLIN)],
                 LOOK_INTERVAL,

@@ -55,7 +55,6 @@ use crate::Event;
 use crate::backend::{Backend, Bypassed, Change, RETRY, Reply, internal, port_refused};
 use crate::config::Context;
 use crate::dry_run::{Frame, SwitchDecision};
-use crate::kernel_traffic::DeviceCounters;
 
 /// Pause after a correction of stray stations, in which the bridge learns new ones and other reports add up
 const STEER_DELAY: Duration = Duration::from_millis(20);
@@ -231,7 +230,8 @@ impl Backend for Bridge {
     fn sent_frames(&self) -> control::KernelFrames {
         let mut frames = control::KernelFrames::default();
         if let Some(shared) = self.shared() {
-            frames.by_neighbor = DeviceCounters::read().sent_by_device(peer_of_device);
+            let counters = self.context.counters.get(Duration::ZERO);
+            frames.by_neighbor = counters.sent_by_device(peer_of_device);
             shared.own_frames.subtract_echoes(&mut frames.by_neighbor);
         }
         frames

@@ -18,6 +18,7 @@ use crate::backend::Backend;
 use crate::bridge::{self, Bridge};
 use crate::config::{Context, DatapathConfig, Tables};
 use crate::event::Event;
+use crate::kernel_traffic::LatestCounters;
 use crate::ovs::{self, OpenVSwitch};
 use crate::sleeve::SleevePort;
 
@@ -37,6 +38,7 @@ impl Datapath {
             events,
             switch_index: AtomicU32::default(),
             tap_index: AtomicU32::default(),
+            counters: LatestCounters::default(),
         });
         prepare(&kernel, &context).await?;
         let port = SleevePort {

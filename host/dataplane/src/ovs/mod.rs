@@ -207,6 +207,13 @@ impl Backend for OpenVSwitch {
         FastdpHere::Datapath.capabilities()
     }
 
+    fn sent_frames(&self) -> control::KernelFrames {
+        control::KernelFrames {
+            shared: self.context.counters.get(Duration::ZERO).sent_by_tunnels(),
+            by_neighbor: BTreeMap::new(),
+        }
+    }
+
     fn apply(&self, change: Change) {
         // Waits if the queue is full. There is no deadlock: the thread never waits for the control task.
         let _stopping = self.messages.send(Message::Change(change));

@@ -1,4 +1,4 @@
-//! The counters of devices and of their queues.
+//! The drop counters of devices and of their queues.
 
 use std::io;
 
@@ -29,9 +29,13 @@ struct Dump<'a>(u16, &'a [u8]);
 pub fn device_drops() -> io::Result<Vec<(u32, DeviceCounter, u64)>> {
     let mut requests = Requests::open(NETLINK_ROUTE)?;
     let mut counters = Vec::new();
-    for_each_device(&mut requests, |reply| {
-        counters.extend(of_device(reply).into_iter().flatten())
-    })?;
+    // This dump is much shorter than one of the devices themselves.
+    let only_link_64 = [0, 0, 1 << (IFLA_STATS_LINK_64 - 1)].map(u32::to_ne_bytes);
+    requests.run(
+        &Dump(RTM_GETSTATS, only_link_64.as_flattened()),
+        NLM_F_DUMP,
+        |reply| counters.extend(of_device(reply.payload()).into_iter().flatten()),
+    )?;
     // A kernel without queuing disciplines refuses the request.
     let _has_no_queues = requests.run(&Dump(libc::RTM_GETQDISC, &[0; TCMSG]), NLM_F_DUMP, |reply| {
         counters.extend(of_queue(reply.payload()))
@@ -39,38 +43,11 @@ pub fn device_drops() -> io::Result<Vec<(u32, DeviceCounter, u64)>> {
     Ok(counters)
 }
 
-/// Returns the index of each device in that namespace, and the number of its frames in both directions; it blocks
-pub fn device_frames() -> io::Result<Vec<(u32, u64)>> {
-    let mut counters = Vec::new();
-    for_each_device(&mut Requests::open(NETLINK_ROUTE)?, |reply| {
-        counters.extend(frames_of(reply))
-    })?;
-    Ok(counters)
-}
-
-/// This dump is much shorter than one of the devices themselves, and costs half as much as `/proc/net/dev`
-fn for_each_device(requests: &mut Requests, mut each: impl FnMut(&[u8])) -> io::Result<()> {
-    let only_link_64 = [0, 0, 1 << (IFLA_STATS_LINK_64 - 1)].map(u32::to_ne_bytes);
-    let request = Dump(RTM_GETSTATS, only_link_64.as_flattened());
-    requests.run(&request, NLM_F_DUMP, |reply| each(reply.payload()))?;
-    Ok(())
-}
-
-/// Returns a field of `struct rtnl_link_stats64`
-fn statistic(message: &[u8], number: usize) -> Option<u64> {
-    let (fields, _rest) = attribute(message.get(IF_STATS_MSG..)?, IFLA_STATS_LINK_64)?.as_chunks();
-    fields.get(number).copied().map(u64::from_ne_bytes)
-}
-
-fn frames_of(message: &[u8]) -> Option<(u32, u64)> {
-    let received = statistic(message, 0)?;
-    let sent = statistic(message, 1)?;
-    Some((word(message, 1)?, received.wrapping_add(sent)))
-}
-
 fn of_device(message: &[u8]) -> Option<[(u32, DeviceCounter, u64); 3]> {
     let index = word(message, 1)?;
-    let field = |number| statistic(message, number);
+    // struct rtnl_link_stats64
+    let (fields, _rest) = attribute(message.get(IF_STATS_MSG..)?, IFLA_STATS_LINK_64)?.as_chunks();
+    let field = |number: usize| fields.get(number).copied().map(u64::from_ne_bytes);
     // Drivers count a full ring as rx_fifo_errors, as rx_missed_errors, or as both.
     let missed = field(14)?.max(field(15)?);
     Some([
