@@ -189,11 +189,14 @@ impl Admission {
             let text = format!(
                 "{subnet} overlaps the network of this host's device {device} ({address}); {OTHER_SUBNET}"
             );
+            // Containers have an interface on that bridge too, unless their network is internal.
+            let is_way_out = device == DOCKER_GATEWAY_BRIDGE && self.network.internal != Some(true);
             // The administrator has put the whole range into that network.
-            match self.range.is_some_and(|range| subnet.is_subnet_of(range)) && !subnet.contains(address.ip())
-            {
-                true => self.warnings.push(text),
-                false => self.harms.push(text),
+            let is_intended =
+                self.range.is_some_and(|range| subnet.is_subnet_of(range)) && !subnet.contains(address.ip());
+            match is_way_out && !is_intended {
+                true => self.harms.push(text),
+                false => self.warnings.push(text),
             }
         }
     }
@@ -262,5 +265,7 @@ impl Admission {
 fn title(network: &NetworkSpec) -> String {
     format!("the network {}", network.name).trim_end().to_owned()
 }
+
+const DOCKER_GATEWAY_BRIDGE: &str = "docker_gwbridge";
 
 const OTHER_SUBNET: &str = "give the network another subnet, or none";

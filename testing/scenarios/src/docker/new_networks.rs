@@ -33,7 +33,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     for (options, cause) in [
         ("--subnet=172.18.0.0/16", "docker_gwbridge"),
         (&format!("--subnet={AROUND}"), "(10.32.5.77/12) on host1"),
-        (&format!("--subnet={lan}/24"), "this host's device"),
+        (&format!("--subnet={lan}/24"), "holds the address"),
         ("--subnet=10.0.0.0/8", "holds the range"),
         ("--opt=encrypted", "no password"),
     ] {
@@ -51,6 +51,11 @@ fn act(lab: &mut Lab) -> Result<()> {
             ensure!(refused.contains(cause), "{options}: {refused}");
         }
     }
+    // The network of an unrelated device only causes a warning.
+    docker2
+        .host()
+        .sh("ip link add other type bridge && ip address add 192.168.77.1/24 dev other")?;
+    docker2.proxied().network("beside", "192.168.76.0/22")?;
     checked_at_first_start(&docker1, &mut docker2)?;
     options_hold(&docker1, &mut docker2)?;
     outsider_stays_on_its_network(&docker1, &docker2)
