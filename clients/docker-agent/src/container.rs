@@ -74,21 +74,12 @@ struct State {
 #[serde(rename_all = "PascalCase", default)]
 struct Health {
     status: String,
-    #[serde(deserialize_with = "or_empty")]
-    log: Vec<HealthCheck>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct HealthCheck {
-    exit_code: i64,
 }
 
 impl Health {
+    /// Docker sends no event for the checks that fail during the start, so that whole time counts
     fn is_failing(&self) -> bool {
-        // A restart does not make an unhealthy container healthy; its log outlasts that.
-        let has_failed_last = self.log.last().is_some_and(|check| check.exit_code != 0);
-        self.status == "unhealthy" || (self.status == "starting" && has_failed_last)
+        ["starting", "unhealthy"].contains(&self.status.as_str())
     }
 }
 
@@ -291,6 +282,23 @@ mod tests {
             let container: Container = serde_json::from_str(text).unwrap();
             assert_eq!(container.name_in("weave.local"), None);
             assert_eq!(container.connected().count(), 0, "{text}");
+        }
+    }
+
+    #[test]
+    fn shared_names_leave_out_a_container_until_it_is_healthy() {
+        for (status, is_left_out) in [
+            ("none", false),
+            ("starting", true),
+            ("healthy", false),
+            ("unhealthy", true),
+        ] {
+            let container = serde_json::json!({
+                "Config": {"Labels": {api::HEALTHY_ONLY_LABEL: "true"}},
+                "State": {"Running": true, "Health": {"Status": status}},
+            });
+            let container: Container = serde_json::from_value(container).unwrap();
+            assert_eq!(container.leaves_shared_names(), is_left_out, "{status}");
         }
     }
 

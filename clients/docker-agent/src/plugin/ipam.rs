@@ -176,22 +176,21 @@ fn v4(address: IpNetwork) -> Result<Ipv4Network, CallError> {
     }
 }
 
-/// Returns the host addresses of a subnet, beginning at an address that depends on the host
+/// Returns the host addresses of a subnet: its lower half from an address that depends on the host, then the rest
+///
+/// Docker allocates from the bottom, so Compose files put their fixed addresses at the top.
 fn candidates(subnet: Ipv4Network, host: &str) -> impl Iterator<Item = Ipv4Addr> {
     let mut hasher = DefaultHasher::new();
     host.hash(&mut hasher);
     // Without the network address and the broadcast address.
     let hosts = subnet.size().saturating_sub(2);
     let first = u32::from(subnet.network()).saturating_add(1);
-    let start = match hosts {
-        0 => 0,
-        hosts => hasher.finish() % u64::from(hosts),
-    };
-    (0..hosts.min(MAX_TRIES)).map(move |step| {
-        let offset = (start + u64::from(step)) % u64::from(hosts);
-        // The offset is below `hosts`, which is a u32.
-        Ipv4Addr::from(first + u32::try_from(offset).unwrap_or_default())
-    })
+    let middle = hosts.div_ceil(2);
+    let start = (hasher.finish() as u32).checked_rem(middle).unwrap_or(0);
+    let offsets = (start..middle).chain(0..start).chain(middle..hosts);
+    offsets
+        .take(MAX_TRIES as usize)
+        .map(move |offset| Ipv4Addr::from(first + offset))
 }
 
 #[cfg(test)]
@@ -213,6 +212,8 @@ mod tests {
         assert_ne!(one[0], other[0]);
         let all: BTreeSet<_> = one.iter().collect();
         assert_eq!((one.len(), all.len()), (254, 254));
+        let (lower, upper) = one.split_at(127);
+        assert!(lower.iter().all(|address| address.octets()[3] < 128) && upper.is_sorted());
         assert!(!one.contains(&[10, 3, 0, 0].into()) && !one.contains(&[10, 3, 0, 255].into()));
         assert_eq!(candidates("10.3.0.1/32".parse().unwrap(), "host1").count(), 0);
         let large = candidates("10.0.0.0/8".parse().unwrap(), "host1");
