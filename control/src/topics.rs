@@ -38,7 +38,7 @@ impl Topic for SilentNeighbors {
 /// The topics that hosts of earlier releases do not miss, because they get whole reports instead
 pub(crate) const OF_POLICIES: [&str; 2] = [policy::HostLabels::NAME, SilentNeighbors::NAME];
 
-/// The few addresses of a host's containers that other hosts have to treat differently
+/// The addresses of a host's containers that other hosts have to treat differently
 pub(crate) struct MarkedAddresses;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,6 +48,9 @@ pub(crate) struct Mark {
     pub(crate) outsider: bool,
     /// Shared names leave the address out
     pub(crate) unhealthy: bool,
+    /// The address of the same container in the IPv6 subnet of its network
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) ipv6: Option<std::net::Ipv6Addr>,
 }
 
 impl Topic for MarkedAddresses {

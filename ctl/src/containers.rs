@@ -150,7 +150,7 @@ pub(crate) fn attach_one(args: &AttachArgs, daemon: &Daemon) -> Result<Vec<IpNet
         print::warning(warning);
     }
     if let Some(found) = found {
-        docker_container::configure_files(args, &found, &attached.addresses, dns.as_ref());
+        docker_container::configure_files(args, &found, &attached, dns.as_ref(), daemon);
     }
     Ok(attached.granted)
 }

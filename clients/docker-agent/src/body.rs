@@ -2,11 +2,12 @@
 
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt as _, Empty, Full, LengthLimitError, Limited};
-use hyper::body::{Body as HttpBody, Bytes};
+use hyper::body::{Body as HttpBody, Bytes, Incoming};
 use hyper::header::{
     CONTENT_LENGTH, CONTENT_TYPE, EXPECT, HeaderMap, HeaderValue, TRAILER, TRANSFER_ENCODING,
 };
 use hyper::{Response, StatusCode};
+use serde_json::{Map, Value};
 
 /// Reason for the early end of a body
 pub(crate) type BodyError = Box<dyn std::error::Error + Send + Sync>;
@@ -98,4 +99,21 @@ pub(crate) fn set_content_length(headers: &mut HeaderMap, length: usize) {
         headers.remove(header);
     }
     headers.insert(CONTENT_LENGTH, HeaderValue::from(length));
+}
+
+/// Returns a short response of Docker with a change in its JSON object
+pub(crate) async fn with_changed_object(
+    response: Response<Incoming>,
+    change: impl FnOnce(&mut Map<String, Value>),
+) -> Response<Body> {
+    const LIMIT: usize = 1 << 20;
+    let (mut head, body) = response.into_parts();
+    let mut object = match read_all(body, LIMIT).await {
+        Ok(body) => serde_json::from_slice(&body).unwrap_or_default(),
+        Err(error) => return failure(StatusCode::BAD_GATEWAY, &error_line(&error)),
+    };
+    change(&mut object);
+    let body = Value::from(object).to_string();
+    set_content_length(&mut head.headers, body.len());
+    Response::from_parts(head, full(body))
 }

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use docker::connected::Connected;
+use docker::connected::{Connected, Network};
+use docker::memberships::{Connections, Memberships};
 use docker::names::{ContainerNames, in_domain};
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Deserializer};
 
 use crate::dockerd::{DockerError, Dockerd};
@@ -39,6 +41,8 @@ struct Config {
     domainname: String,
     #[serde(deserialize_with = "or_empty")]
     labels: api::Labels,
+    #[serde(deserialize_with = "or_empty")]
+    exposed_ports: BTreeMap<String, IgnoredAny>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -56,6 +60,19 @@ struct HostConfig {
     ipc_mode: String,
     #[serde(deserialize_with = "or_empty")]
     links: Vec<String>,
+    #[serde(deserialize_with = "or_empty")]
+    dns: Vec<String>,
+    #[serde(deserialize_with = "or_empty")]
+    port_bindings: BTreeMap<String, Option<Vec<PortBinding>>>,
+    #[serde(deserialize_with = "or_empty")]
+    publish_all_ports: bool,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct PortBinding {
+    #[serde(deserialize_with = "or_empty")]
+    host_ip: String,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -96,7 +113,7 @@ struct Settings {
     #[serde(deserialize_with = "or_empty")]
     sandbox_key: String,
     #[serde(deserialize_with = "or_empty")]
-    networks: BTreeMap<String, Option<Connected>>,
+    networks: Connections,
 }
 
 impl Container {
@@ -160,7 +177,7 @@ impl Container {
     }
 
     /// Returns true if it is connected to a network, whether or not it runs
-    pub(crate) fn is_on(&self, network: &docker::connected::Network) -> bool {
+    pub(crate) fn is_on(&self, network: &Network) -> bool {
         self.network_settings
             .networks
             .keys()
@@ -188,16 +205,42 @@ impl Container {
     /// Returns true if it is on a network that is neither one of Docker's own nor joined through the proxy
     pub(crate) fn may_use_driver_directly(&self) -> bool {
         self.network_settings.networks.iter().any(|(name, connected)| {
-            !["bridge", "host", "none"].contains(&name.as_str())
-                && !connected.as_ref().is_some_and(Connected::is_by_proxy)
+            is_user_defined(name) && !connected.as_ref().is_some_and(Connected::is_by_proxy)
         })
     }
 
-    /// Returns the host name, unless it is the beginning of the id, which Docker chooses
-    pub(crate) fn given_hostname(&self) -> Option<&str> {
-        Some(self.config.hostname.as_str())
-            .filter(|hostname| !self.id.starts_with(hostname) || hostname.len() < 12)
-            .filter(|hostname| !hostname.is_empty())
+    pub(crate) fn hostname(&self) -> &str {
+        &self.config.hostname
+    }
+
+    pub(crate) const fn has_own_servers(&self) -> bool {
+        !self.host_config.dns.is_empty()
+    }
+
+    /// Returns true if it publishes a port without an address of the host
+    pub(crate) fn has_unbound_ports(&self) -> bool {
+        let host = &self.host_config;
+        let is_left_to_docker = |port| host.publish_all_ports && !host.port_bindings.contains_key(port);
+        self.config.exposed_ports.keys().any(is_left_to_docker)
+            || host
+                .port_bindings
+                .values()
+                .flatten()
+                .flatten()
+                .any(|port| port.host_ip.is_empty())
+    }
+
+    /// Returns its networks among all of Docker's
+    pub(crate) fn memberships<'a>(&'a self, all: &'a [Network]) -> Memberships<'a> {
+        Memberships::new(&self.network_settings.networks, all)
+    }
+
+    /// Returns its endpoints on user-defined networks, with the names of these
+    pub(crate) fn user_defined_endpoints(&self) -> impl Iterator<Item = (&str, &Connected)> {
+        let all = self.network_settings.networks.iter();
+        all.filter(|(network, _connected)| is_user_defined(network))
+            .filter_map(|(network, connected)| Some((network.as_str(), connected.as_ref()?)))
+            .filter(|(_network, connected)| !connected.endpoint_id.is_empty())
     }
 
     /// Returns the host name if the proxy has made it of Docker's name; a rename leaves it behind
@@ -260,6 +303,11 @@ impl Container {
     pub(crate) fn connected(&self) -> impl Iterator<Item = &Connected> {
         self.network_settings.networks.values().flatten()
     }
+}
+
+/// Returns true for the name of a network that gives its containers Docker's resolver
+pub(crate) fn is_user_defined(network: &str) -> bool {
+    !["bridge", "host", "none"].contains(&network)
 }
 
 /// Deserializes null as the default value

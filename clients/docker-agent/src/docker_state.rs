@@ -1,84 +1,204 @@
-//! Tells weaved the failed starts, the health and the links of containers.
+//! Tells weaved what only Docker's inspections show: failed starts, health, local names, and settings without effect.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
-use api::{AgentHealth, DockerState, routes};
+use api::{AgentHealth, DockerResolver, DockerState, routes};
 use api_client::Client;
-use docker::connected::Connected;
+use docker::connected::{Connected, Network};
+use docker::memberships::open_ports;
 use tokio::sync::Notify;
+use tokio::time::{Instant, timeout};
 
 use crate::container::Container;
+use crate::container_names::in_docker;
 use crate::endpoint_cache::EndpointCache;
 use crate::failed_starts::Phase;
 
 /// Maximum number of starts in a report; the status shows fewer
 const MAX_STARTS: usize = 256;
 
-/// The health and the links, as the latest inspections have them
+/// Interval of reports that only repeat names and warnings; without them, weaved asks Docker's resolver
+const REPEAT: Duration = Duration::from_secs(10);
+
+/// The latest inspections, by the ids of their containers
 #[derive(Debug, Default)]
 pub(crate) struct ObservedState {
-    state: Mutex<DockerState>,
+    containers: Mutex<BTreeMap<String, Arc<Container>>>,
     changed: Notify,
 }
 
 impl ObservedState {
-    pub(crate) fn observe(&self, container: &Container) {
-        self.forget(|id| id == container.id());
-        let links = container.connected().flat_map(Connected::links);
-        let links = BTreeMap::from_iter(links.map(|(alias, target)| (alias.to_owned(), target.to_owned())));
-        if !links.is_empty() {
-            self.lock().links.insert(container.id().to_owned(), links);
-            self.report_soon();
-        }
-        if container.leaves_shared_names() {
-            self.lock().unhealthy.extend(container.id().parse().ok());
-            self.report_soon();
-        }
+    pub(crate) fn observe(&self, container: &Arc<Container>) {
+        self.lock()
+            .insert(container.id().to_owned(), Arc::clone(container));
+        self.report_soon();
     }
 
     pub(crate) fn forget(&self, is_removed: impl Fn(&str) -> bool) {
-        let mut state = self.lock();
-        state.links.retain(|id, _links| !is_removed(id));
-        state.unhealthy.retain(|id| !is_removed(id.as_str()));
+        self.lock().retain(|id, _container| !is_removed(id));
     }
 
     pub(crate) fn report_soon(&self) {
         self.changed.notify_one();
     }
 
-    fn lock(&self) -> MutexGuard<'_, DockerState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Arc<Container>>> {
+        self.containers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Reports until it is dropped; a state that is not empty is repeated, since weaved does not store it
 pub(crate) async fn keep_reporting(cache: Arc<EndpointCache>, weaved: Client) {
-    let mut is_empty_in_weaved = false;
+    let observed = &cache.docker_state;
+    let mut state = DockerState::default();
+    let mut last: Option<(Instant, DockerState)> = None;
     loop {
-        let _or_due =
-            tokio::time::timeout(AgentHealth::INTERVAL, cache.docker_state.changed.notified()).await;
-        let state = current(&cache);
-        let is_empty = state == DockerState::default();
-        if !(is_empty && is_empty_in_weaved) {
+        if timeout(AgentHealth::INTERVAL, observed.changed.notified())
+            .await
+            .is_ok()
+        {
+            state = describe(
+                observed.lock().values().map(|container| &**container),
+                &cache.network_list.all(),
+            );
+        }
+        state.pending_starts = starts(&cache, Phase::Pending);
+        state.failed_starts = starts(&cache, Phase::Failed);
+        if last
+            .as_ref()
+            .is_none_or(|(time, last)| *last != state || is_repeated(&state, time.elapsed()))
+        {
             let sent = weaved.call_with(&routes::DOCKER_STATE, &state).await;
             // An earlier release lacks the route.
-            is_empty_in_weaved = is_empty && sent.err().is_none_or(|error| error.is_not_found());
+            let has_arrived = sent.err().is_none_or(|error| error.is_not_found());
+            last = has_arrived.then(|| (Instant::now(), state.clone()));
         }
     }
 }
 
-fn current(cache: &EndpointCache) -> DockerState {
-    let mut state = cache.docker_state.lock().clone();
+fn is_repeated(state: &DockerState, age: Duration) -> bool {
+    let has_faults = [&state.pending_starts, &state.failed_starts, &state.open_ports]
+        .iter()
+        .any(|of| !of.is_empty());
+    let changes_answers = !state.links.is_empty() || !state.unhealthy.is_empty();
+    has_faults || changes_answers || (age >= REPEAT && *state != DockerState::default())
+}
+
+fn starts(cache: &EndpointCache, phase: Phase) -> BTreeMap<String, String> {
     let stored = cache.records.get();
-    let starts = |phase| {
-        let records = stored.starts.values().filter(|record| record.phase == phase);
-        records
-            .take(MAX_STARTS)
-            .map(|record| (record.name.clone(), record.error.clone()))
-            .collect()
-    };
-    state.pending_starts = starts(Phase::Pending);
-    state.failed_starts = starts(Phase::Failed);
+    let records = stored.starts.values().filter(|record| record.phase == phase);
+    records
+        .take(MAX_STARTS)
+        .map(|record| (record.name.clone(), record.error.clone()))
+        .collect()
+}
+
+/// Returns the state of these containers and networks, without the starts
+fn describe<'a>(containers: impl Iterator<Item = &'a Container>, networks: &[Network]) -> DockerState {
+    let mut state = DockerState::default();
+    for network in networks.iter().filter(|network| network.is_ours()) {
+        state
+            .ignored_settings
+            .insert(format!("network {}", network.name()), network.warnings(networks));
+    }
+    for container in containers {
+        let links = container.connected().flat_map(Connected::links);
+        let links =
+            BTreeMap::from_iter(links.map(|(alias, target)| (alias.to_lowercase(), target.to_lowercase())));
+        if !links.is_empty() {
+            state.links.insert(container.id().to_owned(), links.clone());
+        }
+        if container.leaves_shared_names() {
+            state.unhealthy.extend(container.id().parse().ok());
+        }
+        let mut resolver = DockerResolver::default();
+        for (network, connected) in container.user_defined_endpoints() {
+            resolver
+                .networks
+                .insert(network.to_lowercase(), in_docker(container, connected));
+        }
+        if resolver.networks.is_empty() {
+            continue;
+        }
+        let memberships = container.memberships(networks);
+        let has_way_out = memberships.networks().any(|network| !network.is_internal());
+        resolver.uses_host_servers = has_way_out && !container.has_own_servers();
+        resolver.links = links;
+        state.resolvers.insert(container.netns().to_owned(), resolver);
+        state
+            .ignored_settings
+            .insert(container.name().to_owned(), memberships.warnings());
+        if let Some((network, address)) = memberships
+            .binding()
+            .filter(|_binding| container.has_unbound_ports())
+        {
+            state
+                .open_ports
+                .insert(container.name().to_owned(), open_ports(network.name(), address));
+        }
+    }
     state
+        .ignored_settings
+        .retain(|_name, warnings| !warnings.is_empty());
+    state
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn running_containers_have_names_and_may_have_open_ports() {
+        let networks: Vec<Network> = serde_json::from_value(json!([
+            {"Name": "Private", "Driver": "weave", "Options": {"com.docker.network.bridge.host_binding_ipv4": "::1"}},
+        ]))
+        .unwrap();
+        for (endpoint, host_config, has_names, is_open) in [
+            (
+                "",
+                json!({"PortBindings": {"80/tcp": [{"HostIp": ""}]}}),
+                false,
+                false,
+            ),
+            (
+                "e1",
+                json!({"PortBindings": {"80/tcp": [{"HostIp": ""}]}}),
+                true,
+                true,
+            ),
+            (
+                "e1",
+                json!({"PortBindings": {"80/tcp": [{"HostIp": "::1"}]}, "PublishAllPorts": true}),
+                true,
+                false,
+            ),
+            ("e1", json!({"PublishAllPorts": true}), true, true),
+        ] {
+            let container: Container = serde_json::from_value(json!({
+                "Id": "0123456789abcdef", "Name": "/DB", "HostConfig": host_config,
+                "Config": {"Hostname": "pg", "ExposedPorts": {"80/tcp": {}}},
+                "NetworkSettings": {
+                    "SandboxKey": "/netns",
+                    "Networks": {"Private": {"EndpointID": endpoint, "IPAddress": "10.1.2.3", "IPPrefixLen": 24}},
+                },
+            }))
+            .unwrap();
+            let state = describe([&container].into_iter(), &networks);
+            let names = state
+                .resolvers
+                .get("/netns")
+                .map(|resolver| json!(resolver.networks));
+            let expected = json!({"private": ["0123456789ab", "3.2.1.10.in-addr.arpa", "db", "pg"]});
+            assert_eq!(names, has_names.then_some(expected), "{endpoint} {host_config}");
+            assert_eq!(
+                state.open_ports.contains_key("DB"),
+                is_open,
+                "{endpoint} {host_config}"
+            );
+        }
+    }
 }

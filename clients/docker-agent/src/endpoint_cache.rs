@@ -2,7 +2,7 @@
 
 mod multicast;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -10,13 +10,14 @@ use std::time::{Duration, Instant};
 
 use api::InterfaceNaming;
 use api_client::ClientError;
-use model::ContainerId;
+use model::{ContainerId, IfName};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
 pub(crate) use self::multicast::MulticastChoice;
 use self::multicast::{MulticastInterfaces, usable_networks};
 use crate::container::Container;
+use crate::container_names::Names;
 use crate::docker_state::ObservedState;
 use crate::failed_starts::Refusals;
 use crate::last_addresses::LastAddresses;
@@ -61,11 +62,14 @@ struct State {
 }
 
 /// Settings of a network that Docker does not repeat for its endpoints
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct NetworkTraits {
     pub(crate) mtu: Option<u16>,
     pub(crate) has_multicast: bool,
     pub(crate) is_internal: bool,
+    pub(crate) interface_prefix: Option<String>,
+    /// The address for published ports, if a start that ignores it is refused; networks of earlier releases have none
+    pub(crate) enforced_binding: Option<IpAddr>,
 }
 
 impl NetworkTraits {
@@ -74,6 +78,8 @@ impl NetworkTraits {
         mtu: None,
         has_multicast: true,
         is_internal: false,
+        interface_prefix: None,
+        enforced_binding: None,
     };
 }
 
@@ -92,6 +98,8 @@ pub(crate) struct Endpoint {
     pub(crate) address: Option<IpAddr>,
     /// Place of the name `ethwe` on the interface
     pub(crate) naming: InterfaceNaming,
+    /// The name that takes the place of `ethwe`
+    pub(crate) own_name: Option<IfName>,
     /// Name server of the container that weaved has to provide
     pub(crate) dns_server: Option<Ipv4Addr>,
     /// Routes to the rest of its subnet, if Docker has got a longer prefix than the real one
@@ -100,18 +108,11 @@ pub(crate) struct Endpoint {
 }
 
 /// Names that were sent before the start of a container, from an inspection that may be outdated
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct EarlyNames {
-    pub(crate) names: DockerNames,
+    pub(crate) names: Names,
     /// weaved has accepted all of them
     pub(crate) are_complete: bool,
-}
-
-/// Names of a container on one network, without the domain
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct DockerNames {
-    pub(crate) own: String,
-    pub(crate) aliases: BTreeSet<String>,
 }
 
 /// Endpoint that takes over the multicast route of a removed one
@@ -231,7 +232,7 @@ impl EndpointCache {
     }
 
     /// Stores the names that an endpoint has got before the start of its container
-    pub(crate) fn set_early_names(&self, id: &str, names: DockerNames, are_complete: bool) {
+    pub(crate) fn set_early_names(&self, id: &str, names: Names, are_complete: bool) {
         if let Some(endpoint) = self.lock().endpoints.get_mut(id) {
             endpoint.early_names = Some(EarlyNames { names, are_complete });
         }
@@ -313,7 +314,7 @@ impl EndpointCache {
             .get()
             .networks
             .get(id)
-            .copied()
+            .cloned()
             .unwrap_or(NetworkTraits::USUAL)
     }
 
@@ -343,6 +344,7 @@ mod tests {
             by_proxy: true,
             multicast: true,
             naming: InterfaceNaming::Alternative,
+            own_name: None,
             dns_server: None,
             narrowed: None,
             early_names: None,

@@ -6,7 +6,6 @@
 mod addresses;
 mod comparison;
 mod endpoints;
-mod internal;
 mod names;
 mod orphans;
 mod restarts;
@@ -18,7 +17,7 @@ use std::time::Duration;
 
 use api::{ContainerRequest, routes};
 use api_client::Client;
-use docker::connected::{LAN_DRIVERS, Networks};
+use docker::connected::Networks;
 use docker::network::is_driver;
 use model::ContainerId;
 use serde::Deserialize;
@@ -26,7 +25,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::body::error_line;
-use crate::container::Container;
+use crate::container::{Container, is_user_defined};
 use crate::dockerd::{DockerError, Dockerd, Event, Events};
 use crate::endpoint_cache::{EndpointCache, NetworkTraits};
 use crate::images::Images;
@@ -108,8 +107,9 @@ impl DockerWatcher {
         let info: Info = self.docker.get("/info").await?;
         self.cache.set_docker_root(info.docker_root);
         let mut security_options = info.security_options.iter().flatten();
+        let remaps_users = security_options.any(|option| option.contains("name=userns"));
         self.policies
-            .set_remaps_users(security_options.any(|option| option.contains("name=userns")));
+            .set_docker(remaps_users, self.docker.mistakes_loopback());
         self.cache.last_addresses.set_docker_ready(true);
         self.load().await?;
         log::info!("synchronized with Docker at {}", self.docker.host());
@@ -183,20 +183,12 @@ impl DockerWatcher {
                 }
             }
             ("container", _) => self.on_state_changed(event).await,
-            ("network", "create" | "destroy") if LAN_DRIVERS.contains(&attribute("type")) => {
-                self.on_networks_changed().await
-            }
-            ("network", "connect" | "disconnect") if LAN_DRIVERS.contains(&attribute("type")) => {
-                self.on_lans_changed(attribute("container")).await
-            }
             ("network", "destroy") if attribute("name") == self.network => {
                 *restore_at = Some(Instant::now() + RESTORE_DELAY);
             }
             // Docker sends this event after `docker network prune`, which weavectl does not use.
             ("network", "prune") => *restore_at = restore_at.map(|_later| Instant::now()),
-            ("network", "create" | "destroy") if is_driver(attribute("type"), DRIVER) => {
-                self.on_networks_changed().await;
-            }
+            ("network", "create" | "destroy") => self.on_networks_changed().await,
             ("network", "connect") if is_driver(attribute("type"), DRIVER) => {
                 if let Err(error) = self
                     .on_container_connected(attribute("container"), &event.actor.id)
@@ -208,6 +200,12 @@ impl DockerWatcher {
                         attribute("container"),
                         error_line(&error)
                     );
+                }
+            }
+            ("network", "connect" | "disconnect") if is_user_defined(attribute("name")) => {
+                let followed = self.on_memberships_changed(attribute("container"), attribute("type"));
+                if followed.await.is_err() {
+                    self.incomplete.notify_one();
                 }
             }
             _other => {}
@@ -254,6 +252,7 @@ impl DockerWatcher {
             self.send_labels(&key, &container).await;
             self.name_joined(&key, &container, connected).await;
             self.complete_multicast(&container, connected);
+            self.limit_gateway_mtu(&container, connected).await;
             // Only now does weaved know which endpoint has the links of this container.
             self.cache.docker_state.report_soon();
         }
@@ -312,6 +311,8 @@ impl DockerWatcher {
                 mtu: network.spec().mtu,
                 has_multicast: network.has_multicast(),
                 is_internal: network.is_internal(),
+                interface_prefix: network.interface_prefix().map(str::to_owned),
+                ..self.cache.network(network.id())
             };
             self.cache.set_network(network.id(), traits);
         }
@@ -321,7 +322,7 @@ impl DockerWatcher {
     /// Reports all networks to weaved
     async fn on_networks_changed(&self) {
         match self.cache.network_list.report(&self.docker, &self.weaved).await {
-            Ok(()) => {}
+            Ok(()) => self.cache.docker_state.report_soon(),
             Err(ReportError::Docker(_)) => self.incomplete.notify_one(),
             Err(ReportError::Weaved(error)) => self.repeat_if_away(&error),
         }
@@ -365,7 +366,7 @@ impl DockerWatcher {
                     continue;
                 };
                 if let Some(domain) = &domain {
-                    self.update_name(&key, &container, connected, domain).await;
+                    self.update_names(&key, &container, connected, domain).await;
                 }
                 if connected.endpoint_id.is_empty() {
                     continue;
@@ -373,12 +374,9 @@ impl DockerWatcher {
                 self.store(connected, &key);
                 self.remember_address(&container, connected);
                 self.send_labels(&key, &container).await;
-                self.serve_internal(&container, connected, &key).await;
+                self.send_options(&key, &container, connected).await;
                 if !container.netns().is_empty() && self.cache.network(&connected.network_id).has_multicast {
                     self.add_multicast_interface(&container, connected);
-                }
-                if let Some(domain) = &domain {
-                    self.add_aliases(&key, &container, connected, domain).await;
                 }
             }
         }

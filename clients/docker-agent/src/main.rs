@@ -17,6 +17,7 @@ mod addresses;
 mod body;
 mod call_times;
 mod container;
+mod container_names;
 mod docker_state;
 mod dockerd;
 mod endpoint_cache;
@@ -36,6 +37,7 @@ mod proxy;
 mod records;
 mod removals;
 mod restart_failed;
+mod start_plan;
 mod state_file;
 mod stream;
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! The Docker network of the containers.
 
+use docker::memberships::GATEWAY_BRIDGE;
 use hyper::Method;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -98,16 +99,16 @@ pub(crate) async fn reconnect(docker: &Dockerd, name: &str, container: &str) -> 
 ///
 /// Docker would do that at the first start, and knows nothing of the subnets of our networks. Now the check sees it.
 pub(crate) async fn create_gateway_bridge_before(docker: &Dockerd, subnets: &[ipnetwork::Ipv4Network]) {
-    const NAME: &str = "docker_gwbridge";
     let is_in_default_pools =
         |subnet: &ipnetwork::Ipv4Network| matches!(subnet.ip().octets(), [172, 16..=31, ..] | [192, 168, ..]);
-    if subnets.iter().any(is_in_default_pools) && matches!(find(docker, NAME).await, Ok(None)) {
+    if subnets.iter().any(is_in_default_pools) && matches!(find(docker, GATEWAY_BRIDGE).await, Ok(None)) {
         let options = json!({
-            "com.docker.network.bridge.name": NAME,
+            "com.docker.network.bridge.name": GATEWAY_BRIDGE,
             "com.docker.network.bridge.enable_icc": "false",
             "com.docker.network.bridge.enable_ip_masquerade": "true",
         });
-        let body = json!({"Name": NAME, "CheckDuplicate": true, "Driver": "bridge", "Options": options});
+        let body =
+            json!({"Name": GATEWAY_BRIDGE, "CheckDuplicate": true, "Driver": "bridge", "Options": options});
         let _otherwise_at_the_first_start = docker
             .request(
                 Method::POST,

@@ -4,11 +4,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use api::{CreateNetworkRequest, ErrorKind, NetworkSpec, NetworksReport, Runtime, SubnetRequest, routes};
 use api_client::{Client, ClientError};
-use docker::connected::{LAN_DRIVERS, Network};
+use docker::connected::Network;
 use ipnetwork::IpNetwork;
 
-use crate::dockerd::{DockerError, Dockerd, percent_encoded};
-use crate::network::DRIVER;
+use crate::dockerd::{DockerError, Dockerd};
 
 /// The networks, as Docker has listed them last
 #[derive(Debug, Default)]
@@ -17,8 +16,8 @@ pub(crate) struct NetworkList {
     last: Mutex<Option<Arc<[Network]>>>,
     /// Locked during a report, so that an older list never follows a newer one
     reporting: tokio::sync::Mutex<()>,
-    /// The networks of other drivers that put containers on a LAN
-    lans: Mutex<Arc<[Network]>>,
+    /// The networks of all drivers
+    all: Mutex<Arc<[Network]>>,
     /// Read-locked while the proxy creates a network, which it has had checked with its name
     pub(crate) created_by_proxy: tokio::sync::RwLock<()>,
 }
@@ -38,8 +37,18 @@ impl NetworkList {
         self.last.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    pub(crate) fn lans(&self) -> Arc<[Network]> {
-        Arc::clone(&self.lans.lock().unwrap_or_else(PoisonError::into_inner))
+    /// Returns the networks of all drivers
+    pub(crate) fn all(&self) -> Arc<[Network]> {
+        Arc::clone(&self.all.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Returns the networks that put containers on a LAN
+    pub(crate) fn lans(&self) -> Vec<Network> {
+        let all = self.all();
+        all.iter()
+            .filter(|network| network.is_on_lan() && !network.is_internal())
+            .cloned()
+            .collect()
     }
 
     /// Returns a network of the last list
@@ -49,16 +58,11 @@ impl NetworkList {
 
     /// Asks Docker for the list
     pub(crate) async fn read(&self, docker: &Dockerd) -> Result<Arc<[Network]>, DockerError> {
-        let drivers = [[DRIVER, &format!("{DRIVER}mesh")], LAN_DRIVERS];
-        let filters = percent_encoded(&serde_json::json!({"driver": drivers.concat()}).to_string());
-        let mut all: Vec<Network> = docker.get(&format!("/networks?filters={filters}")).await?;
-        *self.lans.lock().unwrap_or_else(PoisonError::into_inner) = all
-            .extract_if(.., |network| network.is_on_lan())
-            .filter(|lan| !lan.is_internal())
-            .collect();
-        let all: Arc<[Network]> = all.into();
-        *self.last.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&all));
-        Ok(all)
+        let all: Vec<Network> = docker.get("/networks").await?;
+        let ours: Arc<[Network]> = all.iter().filter(|network| network.is_ours()).cloned().collect();
+        *self.all.lock().unwrap_or_else(PoisonError::into_inner) = all.into();
+        *self.last.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&ours));
+        Ok(ours)
     }
 
     /// Asks Docker for the list, and tells it to weaved

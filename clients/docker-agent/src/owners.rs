@@ -43,6 +43,46 @@ pub(crate) enum Owner {
     Unclear(Vec<String>),
 }
 
+impl Owner {
+    /// Returns true if Docker has to confirm it at the join; Docker answers nothing while it restores its containers
+    pub(crate) const fn needs_confirmation(&self, is_docker_ready: bool) -> bool {
+        match self {
+            Self::Announced(_) => false,
+            Self::Only(_) => is_docker_ready,
+            Self::Unclear(_) => true,
+        }
+    }
+}
+
+/// The fate of an endpoint whose container was only a guess
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Confirmation<'a> {
+    Keep,
+    /// It is created again for this container
+    Transfer(&'a str),
+    /// The start fails, and may be repeated
+    Retry,
+}
+
+impl<'a> Confirmation<'a> {
+    /// `owner` is the container that Docker names, and `is_guessed` tells those that have an endpoint by a guess
+    pub(crate) fn of(
+        guess: &str,
+        lacks_name: bool,
+        owner: Option<&'a str>,
+        is_guessed: impl Fn(&str) -> bool,
+    ) -> Self {
+        match owner {
+            // A start beside this one has guessed this container, and gives the id back at its own join.
+            Some(owner) if owner != guess && is_guessed(owner) => Self::Retry,
+            Some(owner) if owner != guess || lacks_name => Self::Transfer(owner),
+            None if api::is_driver_id(guess) || lacks_name => Self::Retry,
+            // A Docker that is too busy to answer must not fail the restart of an ordinary container.
+            Some(_) | None => Self::Keep,
+        }
+    }
+}
+
 /// A start that is under way, until it is dropped
 #[derive(Debug)]
 pub(crate) struct Announcement<'a> {
@@ -184,6 +224,27 @@ mod tests {
     fn with_options_of_web(id: &str) -> Container {
         let networks = json!({"weave": {"DriverOpts": {"works.weave.container": "web"}}});
         serde_json::from_value(json!({"Id": id, "NetworkSettings": {"Networks": networks}})).unwrap()
+    }
+
+    #[test]
+    fn docker_has_the_last_word_on_a_guess() {
+        use Confirmation::{Keep, Retry, Transfer};
+        for (guess, lacks_name, owner, expected) in [
+            ("web", false, Some("web"), Keep),
+            ("web", true, Some("web"), Transfer("web")),
+            ("web", false, Some("copy"), Transfer("copy")),
+            ("web", false, Some("rival"), Retry),
+            ("web", false, None, Keep),
+            ("web", true, None, Retry),
+            ("endpoint:e1", false, None, Retry),
+        ] {
+            let is_guessed = |id: &str| [guess, "rival"].contains(&id);
+            assert_eq!(
+                Confirmation::of(guess, lacks_name, owner, is_guessed),
+                expected,
+                "{guess} {owner:?}"
+            );
+        }
     }
 
     #[test]

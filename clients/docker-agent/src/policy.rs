@@ -1,6 +1,6 @@
 //! Settings of new containers, from the command line and from weaved.
 
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -43,6 +43,8 @@ pub(crate) struct Policies {
     last: Mutex<Option<DnsSettings>>,
     /// Docker runs with `userns-remap`
     remaps_users: AtomicBool,
+    /// Docker reaches no server on the host's loopback for a container that has a search list of its own
+    mistakes_loopback: AtomicBool,
 }
 
 /// Domain and DNS server of containers
@@ -50,6 +52,10 @@ pub(crate) struct Policies {
 struct DnsSettings {
     domain: String,
     server: Option<Ipv4Addr>,
+    /// Containers need not have the server, because weaved answers in front of Docker's resolver
+    is_in_front: bool,
+    /// An upstream server is on the host's loopback
+    has_local_upstream: bool,
 }
 
 impl Policies {
@@ -60,12 +66,30 @@ impl Policies {
             weaved,
             last: Mutex::new(None),
             remaps_users: AtomicBool::new(false),
+            mistakes_loopback: AtomicBool::new(false),
         }
     }
 
-    /// Stores whether Docker runs with `userns-remap`
-    pub(crate) fn set_remaps_users(&self, remaps_users: bool) {
+    /// Stores the traits of a Docker that has just started
+    pub(crate) fn set_docker(&self, remaps_users: bool, mistakes_loopback: bool) {
         self.remaps_users.store(remaps_users, Ordering::Relaxed);
+        self.mistakes_loopback.store(mistakes_loopback, Ordering::Relaxed);
+    }
+
+    /// Returns true if weaved is to answer in front of Docker's resolver; a server that the user has chosen prevails
+    pub(crate) fn serves_names(&self) -> bool {
+        self.settings.dns && !self.has_other_server()
+    }
+
+    fn has_other_server(&self) -> bool {
+        self.settings
+            .dns_server
+            .is_some_and(|server| !server.is_loopback())
+    }
+
+    /// Returns the derivation of hostnames
+    pub(crate) const fn hostname(&self) -> &HostnamePolicy {
+        &self.settings.hostname
     }
 
     /// Returns the name of the Docker network
@@ -105,71 +129,57 @@ impl Policies {
 
     /// Same as [`Self::names_domain`], but fails if weaved has not told the domain yet
     pub(crate) async fn try_names_domain(&self) -> Result<Option<String>, ClientError> {
-        if !self.settings.dns {
-            return Ok(None);
-        }
         Ok(self.dns_settings().await?.map(|settings| settings.domain))
-    }
-
-    /// Returns the full DNS name in a domain of a container with this Docker name; nothing if it is not a valid name
-    pub(crate) fn name_in(&self, container: &str, domain: &str) -> Option<String> {
-        self.settings.hostname.name_in(container, domain)
     }
 
     /// Rewrites the request to create a container
     pub(crate) async fn rewrite(&self, body: &[u8], name: Option<&str>) -> Result<Rewrite, CreateError> {
         let without_dns = rewrite(body, name, &self.policy(None))?;
-        if without_dns == Rewrite::Unchanged || !self.settings.dns {
+        if without_dns == Rewrite::Unchanged {
             return Ok(without_dns);
         }
-        match self.dns().await? {
-            Some(dns) => Ok(rewrite(body, name, &self.policy(Some(dns)))?),
-            None => Ok(without_dns),
-        }
+        Ok(rewrite(body, name, &self.policy(self.dns_settings().await?))?)
     }
 
-    /// Returns the request for a container on these networks of the driver, with weaved as its name server
+    /// Returns the request for a container on these networks of the driver, if it needs weaved as its name server
     pub(crate) async fn with_name_servers(
         &self,
         request: OnOwnNetworks<'_>,
         networks: &[&Network],
     ) -> Option<Vec<u8>> {
         // Such a container can be created without weaved.
-        let dns = self.dns().await.inspect_err(|error| {
-            log::warn!(
-                "a new container will not resolve the names of other hosts until it is created again: {}",
-                user_message(error)
-            )
-        });
-        request.with_servers(networks, &self.policy(dns.ok()?))
+        let settings = self
+            .dns_settings()
+            .await
+            .ok()?
+            .filter(|settings| !settings.is_in_front)?;
+        request.with_servers(networks, &self.policy(Some(settings)))
     }
 
     /// Returns the full DNS name of a container with this Docker name, if it has one
     pub(crate) async fn full_name(&self, container: &str) -> Option<String> {
-        self.name_in(container, &self.names_domain().await?)
+        self.settings
+            .hostname
+            .name_in(container, &self.names_domain().await?)
     }
 
-    async fn dns(&self) -> Result<Option<Dns>, ClientError> {
-        if !self.settings.dns {
-            return Ok(None);
-        }
-        let settings = self.dns_settings().await?;
-        Ok(settings.and_then(|settings| {
-            Some(Dns {
-                server: settings.server?,
-                domain: settings.domain,
-            })
-        }))
-    }
-
-    fn policy(&self, dns: Option<Dns>) -> Policy {
+    fn policy(&self, settings: Option<DnsSettings>) -> Policy {
+        let mistakes_loopback = self.mistakes_loopback.load(Ordering::Relaxed);
+        let keeps_servers =
+            |of: &DnsSettings| of.is_in_front && !(of.has_local_upstream && mistakes_loopback);
         Policy {
-            site: dns.as_ref().map(|_| (self.settings.site)()).unwrap_or_default(),
-            dns,
-            has_other_server: self
-                .settings
-                .dns_server
-                .is_some_and(|server| !server.is_loopback()),
+            site: settings
+                .as_ref()
+                .map(|_| (self.settings.site)())
+                .unwrap_or_default(),
+            keeps_servers: settings.as_ref().is_some_and(keeps_servers),
+            dns: settings.and_then(|DnsSettings { server, domain, .. }| {
+                Some(Dns {
+                    server: server?,
+                    domain,
+                })
+            }),
+            has_other_server: self.has_other_server(),
             as_weave_net: self.settings.as_weave_net,
             remaps_users: self.remaps_users.load(Ordering::Relaxed),
             default_addresses: self.settings.default_addresses,
@@ -179,15 +189,23 @@ impl Policies {
     }
 
     async fn dns_settings(&self) -> Result<Option<DnsSettings>, ClientError> {
+        if !self.settings.dns {
+            return Ok(None);
+        }
         if let (Some(domain), Some(server)) = (&self.settings.dns_domain, self.settings.dns_server) {
             return Ok(Some(DnsSettings {
                 domain: domain.clone(),
                 server: Some(server),
+                is_in_front: false,
+                has_local_upstream: false,
             }));
         }
-        match self.status().await {
-            Ok(status) => {
-                let settings = status.dns.map(|dns| self.with_defaults(&dns));
+        match tokio::join!(self.status(), self.weaved.call(&routes::FRONTS_DOCKER_RESOLVER)) {
+            (Ok(status), is_in_front) => {
+                // An earlier release lacks the route.
+                let settings = status
+                    .dns
+                    .map(|dns| self.with_defaults(&dns, is_in_front.unwrap_or(false)));
                 let mut last = self.last();
                 if *last != settings {
                     log_dns_settings(settings.as_ref());
@@ -195,12 +213,19 @@ impl Policies {
                 }
                 Ok(settings)
             }
-            Err(error) => self.last().clone().map(Some).ok_or(error),
+            (Err(error), _) => self.last().clone().map(Some).ok_or(error),
         }
     }
 
-    fn with_defaults(&self, dns: &DnsStatus) -> DnsSettings {
+    fn with_defaults(&self, dns: &DnsStatus, is_in_front: bool) -> DnsSettings {
+        let is_local = |server: &String| {
+            server
+                .parse()
+                .is_ok_and(|server: SocketAddr| server.ip().is_loopback())
+        };
         DnsSettings {
+            is_in_front: is_in_front && self.settings.dns_server.is_none(),
+            has_local_upstream: dns.upstream.iter().any(is_local),
             domain: self
                 .settings
                 .dns_domain
@@ -218,11 +243,17 @@ impl Policies {
 
 fn log_dns_settings(settings: Option<&DnsSettings>) {
     match settings {
+        Some(settings) if settings.is_in_front => {
+            log::info!("containers resolve names in {}", settings.domain)
+        }
         Some(DnsSettings {
             domain,
             server: Some(server),
+            ..
         }) => log::info!("containers use DNS server {server} for names in {domain}"),
-        Some(DnsSettings { domain, server: None }) => log::warn!(
+        Some(DnsSettings {
+            domain, server: None, ..
+        }) => log::warn!(
             "containers cannot resolve names in {domain}: the DNS server of weaved has no address that they can reach, because Docker has no docker0; give weaved --dns-listen-address, or weave-docker --dns-server"
         ),
         None => log::info!("the DNS server of weaved is disabled: containers get no DNS names"),

@@ -216,6 +216,7 @@ impl Admission {
 
     /// Returns the warnings, or the reason for a refusal
     pub fn finish(mut self, has_ipv6: bool) -> Result<Vec<String>, ApiError> {
+        let has_ipv6 = has_ipv6 || !self.network.ipv6_subnets.is_empty();
         // For a host that has not answered, only its names tell. Outside the range, they do not tell the subnet.
         let of_silent_host = self.hosts.iter().find_map(|(host, named)| {
             let address = named.filter(|address| self.range.is_some_and(|range| range.contains(*address)))?;
@@ -235,7 +236,7 @@ impl Admission {
             && self.network.usable_mtu(self.mtu, has_ipv6).is_none()
         {
             self.warnings.push(format!(
-                "the MTU {mtu} is ignored; give one from {} to {}, which is weaved's --mtu",
+                "the MTU {mtu} is ignored between containers; give one from {} to {}, which is weaved's --mtu",
                 NetworkSpec::smallest_mtu(has_ipv6),
                 self.mtu
             ));

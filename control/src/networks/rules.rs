@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use api::{NETWORK_NAME_LIMIT, NetworkSpec, Runtime};
-use ipnetwork::Ipv4Network;
+use ipnetwork::{Ipv4Network, Ipv6Network};
 
 use super::registry::Entry;
 
@@ -41,15 +41,27 @@ pub(super) enum Contradiction {
     Internal,
     /// Two names have overlapping subnets
     Overlap,
+    /// One name has different IPv6 subnets
+    Ipv6Subnets,
+    /// Two names have overlapping IPv6 subnets
+    Ipv6Overlap,
 }
 
 impl Contradiction {
     pub(super) fn between(one: &NetworkSpec, other: &NetworkSpec) -> Option<Self> {
         if one.name != other.name {
-            return overlap(one, other).then_some(Self::Overlap);
+            let of_ipv6 = || overlap_in_ipv6(one, other).then_some(Self::Ipv6Overlap);
+            return overlap(one, other).then_some(Self::Overlap).or_else(of_ipv6);
         }
         if one.subnets != other.subnets {
             return Some(Self::Subnets);
+        }
+        // Hosts of earlier releases tell no IPv6 subnets.
+        if one.ipv6_subnets != other.ipv6_subnets
+            && !one.ipv6_subnets.is_empty()
+            && !other.ipv6_subnets.is_empty()
+        {
+            return Some(Self::Ipv6Subnets);
         }
         let both = one.internal.zip(other.internal);
         both.is_some_and(|(one, other)| one != other)
@@ -75,6 +87,17 @@ impl Contradiction {
                 subnets(other),
                 other.name
             ),
+            Self::Ipv6Subnets => format!(
+                "the network {name} has {} {place}, not {}",
+                listed(&other.ipv6_subnets),
+                listed(&own.ipv6_subnets)
+            ),
+            Self::Ipv6Overlap => format!(
+                "{} of the network {name} overlaps {} of the network {} {place}",
+                listed(&own.ipv6_subnets),
+                listed(&other.ipv6_subnets),
+                other.name
+            ),
         }
     }
 
@@ -83,7 +106,10 @@ impl Contradiction {
         match self {
             Self::Subnets => "give it the same subnet, or none, or another name",
             Self::Internal => "give it the same setting, or another name",
-            Self::Overlap => "give it another subnet, or none; to join that network, use its name",
+            Self::Ipv6Subnets => "give it the same IPv6 subnet, or another name",
+            Self::Overlap | Self::Ipv6Overlap => {
+                "give it another subnet, or none; to join that network, use its name"
+            }
         }
     }
 }
@@ -91,6 +117,12 @@ impl Contradiction {
 pub(super) fn overlap(one: &NetworkSpec, other: &NetworkSpec) -> bool {
     let overlaps = |subnet: &Ipv4Network| other.subnets.iter().any(|theirs| theirs.overlaps(*subnet));
     one.subnets.iter().any(overlaps)
+}
+
+/// Networks that share the default subnet are one network, whatever their names
+fn overlap_in_ipv6(one: &NetworkSpec, other: &NetworkSpec) -> bool {
+    let overlaps = |subnet: &Ipv6Network| other.ipv6_subnets.iter().any(|theirs| theirs.overlaps(*subnet));
+    !(one.subnets.is_empty() && other.subnets.is_empty()) && one.ipv6_subnets.iter().any(overlaps)
 }
 
 /// Returns true if one of the others, which have no host bits, is inside the subnet or around it
@@ -104,11 +136,14 @@ pub(super) fn overlaps_any(subnet: Ipv4Network, others: &BTreeSet<Ipv4Network>) 
 }
 
 fn subnets(network: &NetworkSpec) -> String {
-    let all: Vec<String> = network.subnets.iter().map(ToString::to_string).collect();
-    match all.is_empty() {
+    match network.subnets.is_empty() {
         true => "the default subnet".to_owned(),
-        false => all.join(" and "),
+        false => listed(&network.subnets),
     }
+}
+
+fn listed(subnets: &[impl ToString]) -> String {
+    Vec::from_iter(subnets.iter().map(ToString::to_string)).join(" and ")
 }
 
 /// Returns the entries of a host after a report of its runtime; with `is_complete`, its other networks are removed

@@ -103,6 +103,7 @@ impl ControlPlane {
                 Ok(Response::Done)
             }
             (IpamRequest::SetOwn(addresses), _) => {
+                self.marks.set_addresses(&addresses);
                 self.auxiliary.holders.state.set_own(addresses);
                 Ok(Response::Done)
             }

@@ -96,6 +96,12 @@ catalog! {
     START_FAILED = "start_failed", Error, Container, probe: false, "monitoring.md",
         "A container has not started, for a reason of the network.",
         "Remove the cause in the message, and start the container again.";
+    PORTS_OPEN = "ports_open", Error, Container, probe: false, "docker-reference.md",
+        "A container publishes ports on all addresses of its host, although its network names one.",
+        "Write that address into each published port, or create the container again through the proxy.";
+    SETTING_IGNORED = "setting_ignored", Warning, Unknown, probe: false, "docker-reference.md",
+        "A setting of a Docker network or container lacks the effect that it has with Docker's bridge driver.",
+        "Follow the message, or leave the setting out.";
     RUNTIME_MISMATCH = "runtime_mismatch", Error, Container, probe: false, "monitoring.md",
         "A running container or pod lacks the endpoint, name or labels that its runtime lists.",
         "Restart the container, or delete the pod.";

@@ -22,4 +22,24 @@ pub struct DockerState {
     pub unhealthy: BTreeSet<ContainerId>,
     /// By the id of a container, the aliases of its links with the names for which they stand
     pub links: BTreeMap<String, BTreeMap<String, String>>,
+    /// The running containers that have Docker's resolver, by the paths of their network namespaces
+    pub resolvers: BTreeMap<String, DockerResolver>,
+    /// By the name of a network or container, a warning for each setting that lacks its effect
+    pub ignored_settings: BTreeMap<String, Vec<String>>,
+    /// By the name of a container, cause and cure if it publishes ports more widely than its network asks
+    pub open_ports: BTreeMap<String, String>,
+}
+
+/// The facts that decide which names Docker's resolver in a container answers by itself; all are in lower case
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct DockerResolver {
+    /// The user-defined networks of the container, each with the names that the container has there
+    pub networks: BTreeMap<String, BTreeSet<String>>,
+    /// The aliases of its links, with the names for which they stand
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub links: BTreeMap<String, String>,
+    /// The container has a way out, and no name servers of its own
+    pub uses_host_servers: bool,
 }

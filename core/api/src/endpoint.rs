@@ -63,6 +63,38 @@ pub struct JoinRequest {
     pub dns_server: Option<std::net::Ipv4Addr>,
 }
 
+/// The settings that an interface takes from Docker's network and container; each request replaces the one before
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct EndpointOptions {
+    /// Id of the container
+    pub container: ContainerId,
+    /// Docker's path of the container's network namespace, which may not exist yet
+    pub netns: String,
+    /// weaved answers for the names of the network at 127.0.0.11, in front of Docker's resolver
+    #[serde(default)]
+    pub serves_names: bool,
+    /// The name that the naming `primary` gives to an interface that has yet to join, in place of `ethwe`
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub interface: Option<IfName>,
+    /// The greatest MTU of the container's interface on `docker_gwbridge`
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gateway_mtu: Option<u16>,
+}
+
+impl EndpointOptions {
+    /// Returns the options of a plain interface
+    pub const fn new(container: ContainerId, netns: String) -> Self {
+        Self {
+            container,
+            netns,
+            serves_names: false,
+            interface: None,
+            gateway_mtu: None,
+        }
+    }
+}
+
 /// The place of the name `ethwe` on an interface that a runtime has named
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]

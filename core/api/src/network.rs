@@ -1,9 +1,9 @@
 //! Networks of Docker and podman, which have the same name and subnets on all hosts.
 
 use std::fmt;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, Ipv6Addr};
 
-use ipnetwork::Ipv4Network;
+use ipnetwork::{Ipv4Network, Ipv6Network};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -55,7 +55,12 @@ pub struct NetworkSpec {
     #[serde(deserialize_with = "bounded::<_, _, NETWORK_LIST_LIMIT>")]
     #[schemars(with = "Vec<Network>")]
     pub subnets: Vec<Ipv4Network>,
-    /// The parts of these from which containers of this host get their addresses; empty for all
+    /// Its IPv6 subnets, other than those that follow from `--ipv6-prefix`
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(deserialize_with = "bounded::<_, _, NETWORK_LIST_LIMIT>")]
+    #[schemars(with = "Vec<Network>")]
+    pub ipv6_subnets: Vec<Ipv6Network>,
+    /// The parts of `subnets` from which containers of this host get their addresses; empty for all
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[serde(deserialize_with = "bounded::<_, _, NETWORK_LIST_LIMIT>")]
     #[schemars(with = "Vec<Network>")]
@@ -90,6 +95,23 @@ impl NetworkSpec {
     /// Returns true if one of its subnets has the address
     pub fn contains(&self, address: Ipv4Addr) -> bool {
         self.subnets.iter().any(|subnet| subnet.contains(address))
+    }
+}
+
+/// The two addresses of a container on a network with an IPv6 subnet of its own
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct AddressPair {
+    /// Its IPv4 address
+    pub ipv4: Ipv4Addr,
+    /// Its IPv6 address
+    pub ipv6: Ipv6Addr,
+}
+
+impl AddressPair {
+    /// Returns the pair of these addresses
+    pub const fn new(ipv4: Ipv4Addr, ipv6: Ipv6Addr) -> Self {
+        Self { ipv4, ipv6 }
     }
 }
 

@@ -143,6 +143,8 @@ routes! {
     CREATE_ENDPOINT: POST "/v1/endpoints/create", EndpointRequest => Endpoint;
     /// The same on a network with options
     CREATE_NETWORK_ENDPOINT: POST "/v1/endpoints/create-on-network", crate::NetworkEndpointRequest => Endpoint;
+    /// Sets the options of an interface; false if `gateway_mtu` has found no interface to apply to
+    SET_ENDPOINT_OPTIONS: POST "/v1/endpoints/options", crate::EndpointOptions => bool;
     /// Hides the routes of a container that its runtime takes for conflicts with a further interface, until that joins
     MAKE_ROOM: POST "/v1/endpoints/make-room", MakeRoomRequest => ();
     /// Completes the setup of a moved interface: further addresses, routes, announcements to the neighbors
@@ -267,7 +269,11 @@ routes! {
     SETTLE_IPV6: POST "/v1/ipv6/settle", () => Ipv6Status;
     /// Adds response times of calls between Docker and weave-docker to the metrics
     DOCKER_CALLS: POST "/v1/docker/calls", DockerCalls => ();
-    /// Takes the pending starts, the health and the links of Docker's containers
+    /// True if Docker's containers get all that this DNS server offers without having it among their name servers
+    FRONTS_DOCKER_RESOLVER: GET "/v1/docker/fronts-resolver", () => bool;
+    /// The IPv6 addresses that containers of all hosts have in the IPv6 subnets of their networks
+    NETWORK_IPV6_ADDRESSES: GET "/v1/networks/ipv6-addresses", () => Vec<crate::AddressPair>;
+    /// Takes the pending starts, the health, the local names and the ignored settings of Docker's containers
     DOCKER_STATE: POST "/v1/docker/state", crate::DockerState => ();
     /// Takes a sign of life of weave-docker or weave-kube; 12 s without the next one are a problem
     AGENT_HEALTH: POST "/v1/agents/health", AgentHealth => ();

@@ -137,7 +137,7 @@ impl Network {
                 .push("--ip-range is ignored, because weaved divides the subnet; give a smaller --subnet");
         }
         if !self.network_dns_servers.is_empty() {
-            warnings.push("--dns is ignored, because weaved is the name server; use --dns of podman run");
+            warnings.push("--dns is ignored, because weaved is the name server; give weaved --dns-upstream");
         }
         warnings
     }
@@ -277,11 +277,8 @@ impl Call {
             metric: number.and_then(|number| number.parse().ok()).unwrap_or(0),
             ..default_route(None)
         };
-        // podman adds the beginning of the id as an alias.
-        let is_name = |alias: &&String| alias.as_str() != api::short_id(self.container_id.as_str());
-        let names = [&self.container_name]
-            .into_iter()
-            .chain(options.aliases.iter().filter(is_name));
+        // The aliases include the beginning of the id, which is the default hostname.
+        let names = [&self.container_name].into_iter().chain(&options.aliases);
         Ok(InterfaceRequest {
             container: self.container_id.clone(),
             interface: options.interface_name.clone(),

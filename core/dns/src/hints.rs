@@ -1,7 +1,7 @@
 //! The facts about networks and containers that decide among the addresses of a name.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, Ipv6Addr};
 
 use ipnetwork::Ipv4Network;
 
@@ -15,6 +15,8 @@ pub struct Hints {
     pub outsiders: BTreeSet<Ipv4Addr>,
     /// Addresses that a name leaves out while it has another one
     pub unhealthy: BTreeSet<Ipv4Addr>,
+    /// By the IPv4 address of a container, the address that it has in the IPv6 subnet of its network
+    pub ipv6_addresses: BTreeMap<Ipv4Addr, Ipv6Addr>,
     /// For the alias of a link, the name for which it stands, by the address of the container that has the link
     pub links: BTreeMap<String, BTreeMap<Ipv4Addr, String>>,
 }

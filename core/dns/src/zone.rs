@@ -117,7 +117,7 @@ impl Zone {
         }
     }
 
-    /// Returns the alphabetically first name of an address
+    /// Returns the alphabetically first name of an address; a hostname that a runtime has made up comes last
     pub fn host(&self, address: Ipv4Addr) -> Option<&HostName> {
         self.addresses.get(hash(&address.octets()), &address)?.first()
     }
@@ -250,7 +250,12 @@ impl Hosts {
         match self {
             Self::None => None,
             Self::One(name, _entries) => Some(name),
-            Self::Many(names) => names.keys().next(),
+            Self::Many(names) => {
+                let chosen = names
+                    .keys()
+                    .find(|name| !model::is_default_hostname(name.as_str()));
+                chosen.or_else(|| names.keys().next())
+            }
         }
     }
 

@@ -1,12 +1,14 @@
 //! A container's connection to a Docker network, and the id of the container in weaved.
 
 use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 
 use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value};
 
+use crate::bridge_options;
 use crate::create::option;
+use crate::memberships::GATEWAY_BRIDGE;
 use crate::multicast::multicast;
 use crate::network::{NAME_OPTION, is_driver, with_config};
 
@@ -68,6 +70,8 @@ pub struct Network {
     driver: String,
     #[serde(deserialize_with = "or_empty")]
     internal: bool,
+    #[serde(rename = "EnableIPv6", deserialize_with = "or_empty")]
+    has_ipv6: bool,
     #[serde(rename = "IPAM", deserialize_with = "or_empty")]
     ipam: Ipam,
     #[serde(deserialize_with = "or_empty")]
@@ -121,6 +125,49 @@ impl Network {
         self.internal
     }
 
+    /// Returns true if it has this driver
+    pub fn is_ours(&self) -> bool {
+        is_driver(&self.driver, api::DEFAULT_NETWORK)
+    }
+
+    pub(crate) const fn has_ipv6(&self) -> bool {
+        self.has_ipv6
+    }
+
+    /// Returns the address of the host for the published ports that name none, unless that is all of its addresses
+    pub fn binding(&self) -> Option<IpAddr> {
+        bridge_options::binding(&self.options)
+    }
+
+    /// Returns the beginning of the names of its interfaces in containers, if it has one of its own
+    pub fn interface_prefix(&self) -> Option<&str> {
+        bridge_options::interface_prefix(&self.options)
+    }
+
+    /// Returns a warning for each setting of a network of this driver that lacks its effect, beside all of Docker's
+    pub fn warnings(&self, all: &[Self]) -> Vec<String> {
+        let mut warnings = crate::network::apply_options(&mut api::NetworkSpec::default(), &self.options);
+        // Docker's own IPAM driver names a gateway unasked.
+        let configs = self
+            .ipam
+            .config
+            .iter()
+            .filter(|_config| !self.has_local_addresses());
+        for gateway in configs.filter_map(given_gateway) {
+            warnings.push(format!(
+                "no host has the gateway address {gateway}, since the way out is {GATEWAY_BRIDGE}; leave it out, and \
+                 reach the host by --add-host=NAME:host-gateway (extra_hosts in Compose)"
+            ));
+        }
+        let has_ipv6_way_out = all
+            .iter()
+            .any(|network| network.name == GATEWAY_BRIDGE && network.has_ipv6);
+        if self.has_ipv6 && !self.internal && !has_ipv6_way_out {
+            warnings.push(NO_IPV6_WAY_OUT.to_owned());
+        }
+        warnings
+    }
+
     /// Returns true if containers on the network get a multicast route
     pub fn has_multicast(&self) -> bool {
         multicast(&self.options)
@@ -143,6 +190,21 @@ impl Network {
     pub(crate) fn label(&self, key: &str) -> Option<&str> {
         text(&self.labels, key)
     }
+}
+
+/// All steps to a `docker_gwbridge` with IPv6; weave-docker must not change that bridge, which other drivers use too
+const NO_IPV6_WAY_OUT: &str = "its containers have IPv6 among each other, but not to the outside, because \
+    docker_gwbridge has none; before Docker 27, set \"experimental\" and \"ip6tables\" to true in \
+    /etc/docker/daemon.json and restart Docker; then stop the containers on docker_gwbridge, run `docker network rm \
+    docker_gwbridge; docker network create --ipv6 --subnet fd00:d0c::/64 -o \
+    com.docker.network.bridge.name=docker_gwbridge -o com.docker.network.bridge.enable_icc=false docker_gwbridge`, and \
+    start them again";
+
+/// Returns the gateway in an IPAM configuration, unless it is the address of the subnet, which stands for none
+fn given_gateway(config: &Map<String, Value>) -> Option<IpAddr> {
+    let subnet: ipnetwork::IpNetwork = text(config, "Subnet")?.parse().ok()?;
+    let gateway: ipnetwork::IpNetwork = text(config, "Gateway")?.parse().ok()?;
+    Some(gateway.ip()).filter(|gateway| *gateway != subnet.network())
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -197,12 +259,29 @@ pub struct Connected {
     links: Vec<String>,
     #[serde(deserialize_with = "or_empty")]
     mac_address: String,
+    #[serde(rename = "GlobalIPv6Address", deserialize_with = "or_empty")]
+    ipv6_address: String,
+    #[serde(deserialize_with = "or_empty")]
+    gw_priority: i64,
 }
 
 impl Connected {
     /// Returns the address on the network; none while there is no endpoint
     pub fn address(&self) -> Option<ipnetwork::Ipv4Network> {
         ipnetwork::Ipv4Network::new(self.address.parse().ok()?, self.prefix).ok()
+    }
+
+    /// Returns the IPv6 address on the network, if any
+    pub fn ipv6_address(&self) -> Option<std::net::Ipv6Addr> {
+        self.ipv6_address.parse().ok()
+    }
+
+    pub(crate) const fn gateway_priority(&self) -> i64 {
+        self.gw_priority
+    }
+
+    pub(crate) fn option(&self, name: &str) -> Option<&str> {
+        text(&self.driver_opts, name)
     }
 
     /// Returns the MAC address on the network, if any

@@ -28,6 +28,8 @@ pub struct Policy {
     pub dns: Option<Dns>,
     /// The DNS server is not that of weaved
     pub has_other_server: bool,
+    /// weaved answers in front of Docker's resolver, so a container with a way out keeps Docker's DNS servers
+    pub keeps_servers: bool,
     /// Name the interface `ethwe`, and take an empty `WEAVE_CIDR` for a request
     pub as_weave_net: bool,
     /// Docker runs containers in a user namespace, where it cannot set their domain name
@@ -48,6 +50,7 @@ impl Default for Policy {
         Self {
             dns: None,
             has_other_server: false,
+            keeps_servers: false,
             as_weave_net: false,
             remaps_users: false,
             site: Site::default(),

@@ -5,6 +5,7 @@
 //! | [`request`] | classification of requests by method and path |
 //! | [`create`] | creation of a container, rewritten so that the container joins the network |
 //! | [`connected`] | a container on a network, and its id in weaved |
+//! | [`memberships`] | effect of all networks of a container on its ports, and settings without effect |
 //! | [`dockerd`] | resolver settings of dockerd |
 //! | [`files`] | `/etc/resolv.conf` and `/etc/hosts` of a container that is attached manually |
 //! | [`start`] | start of a container, where old clients repeat the settings of the creation |
@@ -34,11 +35,13 @@
 #![deny(clippy::arithmetic_side_effects)]
 #![cfg_attr(test, allow(clippy::disallowed_methods, clippy::arithmetic_side_effects))]
 
+mod bridge_options;
 pub mod connected;
 pub mod create;
 pub mod dockerd;
 pub mod files;
 pub mod inspect;
+pub mod memberships;
 pub mod multicast;
 pub mod names;
 pub mod nesting;

@@ -5,11 +5,13 @@
 use std::net::Ipv4Addr;
 
 use api::NetworkSpec;
-use ipnetwork::{IpNetwork, Ipv4Network};
+use ipnetwork::{IpNetwork, Ipv4Network, Ipv6Network};
 use serde_json::{Map, Value};
 
+use crate::bridge_options::{Effect, effect};
 use crate::connected::text;
 use crate::object::{Object, json};
+use crate::plugin::{Ipv6Pool, is_derived_subnet};
 
 /// Name of Docker's own IPAM driver
 const DEFAULT: &str = "default";
@@ -52,8 +54,8 @@ pub fn rewrite(body: &[u8], driver: &str) -> Option<Vec<u8>> {
 pub struct NewNetwork<'a> {
     /// Its name, and the subnets and options that the client has given
     pub spec: NetworkSpec,
-    /// The entries of its IPAM configuration, unless one of them is for IPv4
-    ipv6_config: Option<Vec<Value>>,
+    /// The entries of its IPAM configuration
+    config: Vec<Map<String, Value>>,
     is_named_by_client: bool,
     network: Object,
     ipam: Object,
@@ -79,7 +81,10 @@ impl<'a> NewNetwork<'a> {
         if !is_ours || name.is_empty() {
             return None;
         }
-        let config: Vec<Map<String, Value>> = ipam.read("Config")?;
+        let mut config: Vec<Map<String, Value>> = ipam.read("Config")?;
+        // With `0.0.0.0/24`, a client of Docker 29 asks for any subnet.
+        let is_any = |subnet: IpNetwork| subnet.ip().is_unspecified();
+        config.retain(|entry| !text(entry, "Subnet").is_some_and(|subnet| subnet.parse().is_ok_and(is_any)));
         let mut spec = with_config(NetworkSpec::new(name), &config);
         spec.internal = network.read("Internal");
         apply_options(&mut spec, &network.read("Options")?);
@@ -91,7 +96,7 @@ impl<'a> NewNetwork<'a> {
         is_understood.then_some(Self {
             spec,
             is_named_by_client,
-            ipv6_config: lacks_ipv4.then(|| config.into_iter().map(Value::Object).collect()),
+            config,
             network,
             ipam,
             options,
@@ -109,18 +114,36 @@ impl<'a> NewNetwork<'a> {
             }
             self.ipam.set("Options", self.options.to_string());
         }
-        if let Some(of_ipv6) = self.ipv6_config
-            && !granted.subnets.is_empty()
-        {
-            let config = |subnet: &Ipv4Network| serde_json::json!({ "Subnet": subnet.to_string() });
-            self.ipam.set(
-                "Config",
-                json(&Vec::from_iter(granted.subnets.iter().map(config).chain(of_ipv6))),
-            );
+        if self.spec.subnets.is_empty() {
+            let entry =
+                |subnet: &Ipv4Network| Map::from_iter([("Subnet".to_owned(), subnet.to_string().into())]);
+            self.config.splice(..0, granted.subnets.iter().map(entry));
+        }
+        limit_to_ipv6(&mut self.config);
+        if !self.config.is_empty() || self.ipam.entry("Config").is_some() {
+            self.ipam.set("Config", json(&self.config));
         }
         self.network.set("IPAM", self.ipam.to_string());
         format!("{}{}", self.network, self.rest).into_bytes()
     }
+}
+
+/// Gives a network no more automatic IPv4 addresses than its IPv6 subnet has, so that each has its own IPv6 address
+fn limit_to_ipv6(config: &mut [Map<String, Value>]) -> Option<()> {
+    let allocated_from = |entry: &Map<String, Value>| {
+        text(entry, "IPRange")
+            .or_else(|| text(entry, "Subnet"))?
+            .parse()
+            .ok()
+    };
+    let ipv6: Ipv6Network = config.iter().find_map(allocated_from)?;
+    let entry = config
+        .iter_mut()
+        .find(|entry| text(entry, "Subnet").is_some_and(|subnet| !subnet.contains(':')))?;
+    let ipv4: Ipv4Network = text(entry, "Subnet")?.parse().ok()?;
+    let range = Ipv6Pool::room_in(ipv4, ipv6).filter(|_range| text(entry, "IPRange").is_none())?;
+    entry.insert("IPRange".to_owned(), range.to_string().into());
+    Some(())
 }
 
 /// Returns the network in a request for one of this driver, with a warning for each option that has no effect
@@ -146,22 +169,28 @@ pub(crate) fn given_name<'a>(options: &'a Map<String, Value>, docker_name: &str)
 
 /// Sets the driver options of a network; returns a warning for each one that has no effect
 pub(crate) fn apply_options(network: &mut NetworkSpec, options: &Map<String, Value>) -> Vec<String> {
-    // Docker adds options for the IP versions by itself.
-    let is_handled =
-        |key: &str| key == crate::multicast::MULTICAST || key.starts_with("com.docker.network.enable_ipv");
-    let others = options.iter().filter(|(key, _value)| !is_handled(key));
-    others
-        .filter_map(|(key, value)| network.set_option(key, value.as_str().unwrap_or_default()))
-        .collect()
+    let mut warnings = Vec::new();
+    for (key, value) in options
+        .iter()
+        .filter(|(key, _value)| *key != crate::multicast::MULTICAST)
+    {
+        let value = value.as_str().unwrap_or_default();
+        warnings.extend(match effect(key, value) {
+            Some(Effect::Same) => None,
+            Some(Effect::Ignored(reason)) => Some(format!("the option {key} is ignored, because {reason}")),
+            None => network.set_option(key, value),
+        });
+    }
+    warnings
 }
 
-/// Adds the IPv4 subnets of an IPAM configuration to a network, with their ranges and reserved addresses
+/// Adds the subnets of an IPAM configuration to a network, with their ranges and reserved addresses
 pub(crate) fn with_config(mut network: NetworkSpec, config: &[Map<String, Value>]) -> NetworkSpec {
     for entry in config {
         let subnet = |field| text(entry, field)?.parse::<Ipv4Network>().ok();
         network
             .subnets
-            .extend(subnet("Subnet").filter(|subnet| subnet.prefix() > 0));
+            .extend(subnet("Subnet").filter(|subnet| !subnet.ip().is_unspecified()));
         network.ranges.extend(subnet("IPRange"));
         let auxiliary = entry.get("AuxiliaryAddresses").and_then(Value::as_object);
         let auxiliary = auxiliary
@@ -179,6 +208,17 @@ pub(crate) fn with_config(mut network: NetworkSpec, config: &[Map<String, Value>
         );
     }
     network.reserved.truncate(api::NETWORK_LIST_LIMIT);
+    let ipv6 = config
+        .iter()
+        .filter_map(|entry| text(entry, "Subnet")?.parse::<Ipv6Network>().ok());
+    let is_own = |subnet: &Ipv6Network| {
+        !subnet.ip().is_unspecified()
+            && !network
+                .subnets
+                .iter()
+                .any(|ipv4| is_derived_subnet(*subnet, *ipv4))
+    };
+    network.ipv6_subnets = ipv6.filter(is_own).take(api::NETWORK_LIST_LIMIT).collect();
     network
 }
 
@@ -193,8 +233,7 @@ pub struct WithoutSubnet<'a> {
 impl<'a> WithoutSubnet<'a> {
     /// Returns nothing for other requests
     pub fn parse(body: &'a [u8], driver: &str) -> Option<Self> {
-        let request = NewNetwork::parse(body, driver)
-            .filter(|request| request.ipv6_config.as_ref().is_some_and(Vec::is_empty))?;
+        let request = NewNetwork::parse(body, driver).filter(|request| request.config.is_empty())?;
         let name = request.spec.name.clone();
         Some(Self { name, request })
     }

@@ -6,6 +6,7 @@
 mod call;
 mod endpoint_request;
 mod ipam;
+mod ipv6_pool;
 mod network;
 mod pool;
 
@@ -15,6 +16,7 @@ pub use ipam::{
     AddressAnswer, AddressReleased, AddressRequest, AddressSpaces, IpamCapabilities, IpamFailure, PoolAnswer,
     PoolReleased, PoolRequest,
 };
+pub use ipv6_pool::{Ipv6Pool, is_derived_subnet};
 pub use network::{
     Activated, Capabilities, CreateEndpoint, CreateNetwork, DeleteNetwork, Done, EndpointCreated,
     EndpointInfo, EndpointRef, Failure, Interface, InterfaceName, Join, Joined, MULTICAST, Route,

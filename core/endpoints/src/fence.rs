@@ -27,7 +27,9 @@ pub struct Fence {
     pub device: IfName,
     /// Its closed subnets, which pass
     pub own: Vec<Ipv4Network>,
-    /// The addresses in these subnets that belong to containers of another network
+    /// The IPv6 subnets of its network, which pass too
+    pub own_ipv6: Vec<IpNetwork>,
+    /// The addresses in its closed subnets that belong to containers of another network
     pub outsiders: Vec<Ipv4Addr>,
     /// The subnets of other networks
     pub foreign: Arc<BTreeSet<Ipv4Network>>,
@@ -86,7 +88,12 @@ impl ClosedNetworks {
         let outsiders = own
             .iter()
             .flat_map(|subnet| self.outsiders.range(subnet.network()..=subnet.broadcast()));
+        // An IPv6 address that a user has attached is no part of a network.
+        let is_of_network = !only_groups && api::is_driver_id(record.id.container.as_str());
+        let is_own_ipv6 =
+            |address: &&IpNetwork| is_of_network && address.is_ipv6() && !record.is_derived(address);
         Some(Fence {
+            own_ipv6: record.addresses.iter().filter(is_own_ipv6).copied().collect(),
             outsiders: outsiders.copied().collect(),
             device: record.container_if.clone(),
             routed: routes.map(|route| route.destination).collect(),
@@ -128,6 +135,7 @@ mod tests {
             (&["10.32.0.1/12", "10.33.0.1/22"], &[SHOP], [SHOP, FAR], true),
         ] {
             let expected = Fence {
+                own_ipv6: Vec::new(),
                 outsiders: Vec::new(),
                 device: "ethwe".parse().unwrap(),
                 own: parsed(own),

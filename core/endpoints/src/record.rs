@@ -78,6 +78,9 @@ pub struct Record {
     /// Name server of the container that weaved provides inside it
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dns_server: Option<Ipv4Addr>,
+    /// Docker's path of the namespace, if weaved answers there in front of Docker's resolver
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub docker_sandbox: Option<PathBuf>,
     /// The runtime's name of the network, if it has described the interface
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network: Option<ContainerId>,
@@ -216,6 +219,7 @@ impl Record {
             name: None,
             names: None,
             dns_server: None,
+            docker_sandbox: None,
             network: None,
             pod: None,
             pod_uid: None,

@@ -192,6 +192,16 @@ fn is_host_byte(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_'
 }
 
+/// Returns true if a name begins with a label like the hostname that Docker and podman make of a container's id
+pub fn is_default_hostname(name: &str) -> bool {
+    const SHORT_ID: usize = 12;
+    let label = name.split('.').next().unwrap_or_default();
+    label.len() == SHORT_ID
+        && label
+            .bytes()
+            .all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use ::docker::create::Dns;
 use anyhow::Result;
-use api::{AddressSpecs, ContainerSpec, DnsStatus, ErrorKind, routes};
+use api::{AddressSpecs, Attached, ContainerSpec, DnsStatus, EndpointOptions, ErrorKind, routes};
 use api_client::ClientError;
 use ipnetwork::IpNetwork;
 
@@ -20,20 +20,38 @@ use crate::print;
 pub(super) fn configure_files(
     args: &AttachArgs,
     found: &DockerContainer,
-    addresses: &[IpNetwork],
+    attached: &Attached,
     dns: Option<&DnsStatus>,
+    daemon: &Daemon,
 ) {
-    if let Some(dns) = dns {
+    if let Some(dns) = dns.filter(|_dns| !serve_names_inside(found, attached, daemon)) {
         warn(set_dns(found, dns));
     }
     if args.rewrite_hosts || !args.hosts.is_empty() {
         let own = if args.rewrite_hosts {
-            ips(addresses)
+            ips(&attached.addresses)
         } else {
             Vec::new()
         };
         warn(found.files.add_hosts(&own, &args.hosts));
     }
+}
+
+/// Has weaved answer in front of Docker's resolver; returns false if the container has none, or weaved is too old
+fn serve_names_inside(found: &DockerContainer, attached: &Attached, daemon: &Daemon) -> bool {
+    // The options of an interface of the network driver are up to weave-docker.
+    let is_by_hand = attached.container == found.docker_id;
+    let Some(sandbox) = found
+        .files
+        .sandbox_with_resolver
+        .clone()
+        .filter(|_sandbox| is_by_hand)
+    else {
+        return false;
+    };
+    let mut options = EndpointOptions::new(attached.container.clone(), sandbox);
+    options.serves_names = true;
+    daemon.call_with(&routes::SET_ENDPOINT_OPTIONS, &options).is_ok()
 }
 
 fn set_dns(found: &DockerContainer, dns: &DnsStatus) -> Result<()> {

@@ -242,6 +242,7 @@ struct HostConfig {
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct NetworkSettings {
+    sandbox_key: Option<String>,
     networks: Option<BTreeMap<String, Option<Connected>>>,
 }
 
@@ -272,6 +273,8 @@ impl Inspected {
         if ids.is_empty() {
             ids.push(self.id.clone());
         }
+        let has_resolver = !self.custom_networks().is_empty();
+        let sandbox_with_resolver = self.network_settings.sandbox_key.filter(|_path| has_resolver);
         let is_set = |list: Option<Vec<String>>| list.is_some_and(|list| !list.is_empty());
         Ok(DockerContainer {
             spec: ContainerSpec::Path(format!("/proc/{}/ns/net", self.state.pid)),
@@ -288,6 +291,7 @@ impl Inspected {
                 has_custom_dns: is_set(self.host_config.dns),
                 has_custom_search: is_set(self.host_config.dns_search),
                 has_no_network: self.host_config.network_mode == "none",
+                sandbox_with_resolver,
             },
         })
     }

@@ -35,6 +35,8 @@ pub(crate) struct Files {
     pub(crate) has_custom_search: bool,
     /// Created with `--net=none`
     pub(crate) has_no_network: bool,
+    /// Docker's path of the network namespace, if a user-defined network has given it Docker's resolver
+    pub(crate) sandbox_with_resolver: Option<String>,
 }
 
 impl Files {
@@ -154,6 +156,7 @@ mod tests {
             has_custom_dns: false,
             has_custom_search: false,
             has_no_network: false,
+            sandbox_with_resolver: None,
         };
         std::fs::write(&files.hosts, HOSTS).unwrap();
         std::fs::write(&files.resolv_conf, RESOLV_CONF).unwrap();

@@ -13,7 +13,7 @@ use control::KeepReason;
 use endpoints::LabelsByWriter;
 use endpoints::life_cycle::Event;
 use ipnetwork::IpNetwork;
-use link::{LinkEvent, LinkState, Links, NetnsRef, Watch};
+use link::{LinkEvent, LinkState, Links, Netns, NetnsRef, Watch};
 use model::{ContainerId, IfName};
 
 use super::addresses::kept_addresses;
@@ -98,10 +98,12 @@ impl Attachments {
         let id = InterfaceId::of(request.container);
         let netns = PathBuf::from(request.netns);
         let waiting = self.record(&id).ok_or_else(|| not_attached(&id))?;
+        let reference = NetnsRef::Path(netns.clone());
+        let opened = reference.open_container(inner.links.netns().id());
+        let opened = opened.map_err(|error| netns_error(&error))?;
+        let _expected = inner.namespaces.expect(&waiting, &netns).await;
         // The interface stays unlocked during the wait.
-        let (inside, found) = self
-            .wait_for_move(&waiting, &NetnsRef::Path(netns.clone()))
-            .await?;
+        let (inside, found) = self.wait_for_move(&waiting, &opened, &reference).await?;
         let keys = [Key::Namespace(inside.netns().id()), Key::Interface(id.clone())];
         let guard = inner.locks.lock(keys.into()).await;
         self.handle(&id, Event::Join).await?;
@@ -112,7 +114,7 @@ impl Attachments {
             record.drop_derived();
         }
         self.undo_evasions(&record, &inside, &found).await;
-        let found = name_interface(&inside, found, &id, request.naming).await;
+        let found = name_interface(&inside, found, &record, request.naming).await;
         let dns_server = match request.dns_server {
             Some(server) if self.needs_inside_server(server).await => Some(server),
             Some(_) | None => record.dns_server,
@@ -154,11 +156,13 @@ impl Attachments {
     }
 
     /// Waits for the interface in the container; returns the devices there and the interface
-    async fn wait_for_move(&self, record: &Record, netns: &NetnsRef) -> Result<(Links, LinkState), ApiError> {
+    async fn wait_for_move(
+        &self,
+        record: &Record,
+        opened: &Netns,
+        netns: &NetnsRef,
+    ) -> Result<(Links, LinkState), ApiError> {
         let links = &self.0.links;
-        let opened = netns
-            .open_container(links.netns().id())
-            .map_err(|error| netns_error(&error))?;
         let failed = |error: &dyn std::fmt::Display| {
             let text = format!(
                 "cannot look for the interface of container {}: {error}",
@@ -166,7 +170,7 @@ impl Attachments {
             );
             ApiError::new(ErrorKind::Internal, text)
         };
-        let inside = Links::open_in(&opened).await.map_err(|error| failed(&error))?;
+        let inside = Links::open_in(opened).await.map_err(|error| failed(&error))?;
         let mut watch = inside.watch().await.map_err(|error| failed(&error))?;
         let found = async {
             loop {
@@ -254,21 +258,28 @@ impl Attachments {
 async fn name_interface(
     inside: &Links,
     device: LinkState,
-    id: &InterfaceId,
+    record: &Record,
     naming: InterfaceNaming,
 ) -> IfName {
+    let id = &record.id;
     let found = device.name;
+    // The options of a waiting interface may have asked for another name.
+    let primary = if record.netns.is_none() {
+        &record.container_if
+    } else {
+        &id.name
+    };
     let (name, alternative) = match naming {
-        _ if found == id.name => return found,
+        _ if found == *primary => return found,
         InterfaceNaming::Unchanged => return found,
         InterfaceNaming::Alternative => (found, id.name.clone()),
         InterfaceNaming::Primary => {
-            if let Err(error) = inside.rename(device.index, &id.name).await {
-                log::warn!("container {id}: cannot rename {found} to {}: {error}", id.name);
+            if let Err(error) = inside.rename(device.index, primary).await {
+                log::warn!("container {id}: cannot rename {found} to {primary}: {error}");
                 return found;
             }
             // The runtime looks for its name when the container ends.
-            (id.name.clone(), found)
+            (primary.clone(), found)
         }
     };
     if let Err(error) = inside.add_alternative_name(&name, &alternative).await {

@@ -271,7 +271,9 @@ impl Attachments {
 
     /// Returns the MTU for a new interface on a network, if that has a usable one of its own
     pub(super) fn mtu_on(&self, network: Option<&api::NetworkSpec>) -> Option<u16> {
-        network?.usable_mtu(self.0.mtu, self.0.dual_stack.is_enabled())
+        let network = network?;
+        let has_ipv6 = self.0.dual_stack.is_enabled() || !network.ipv6_subnets.is_empty();
+        network.usable_mtu(self.0.mtu, has_ipv6)
     }
 
     /// Returns the recorded MTU, unless weaved has been restarted with a smaller one

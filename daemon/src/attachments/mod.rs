@@ -9,6 +9,7 @@ mod addresses;
 mod alias;
 mod awaited;
 mod container;
+mod docker_options;
 mod endpoint;
 mod ensure;
 mod error;

@@ -54,7 +54,7 @@ struct Entry {
     state: State,
     /// This run or an earlier one may have written it, or an item that it replaces
     may_exist: bool,
-    /// The sockets of [`Item::NameServers`]
+    /// The sockets of [`Item::NameServers`] or [`Item::NetworkNames`]
     servers: Vec<InsideServer>,
 }
 
@@ -156,6 +156,8 @@ impl Applied {
         repairs: &Repairs,
     ) {
         self.remove_unwanted(&wanted, depth).await;
+        let restricts_egress = |item: &Item| matches!(item, Item::Policies(of) if of.rules.egress.is_some());
+        let is_isolated = wanted.items.iter().any(restricts_egress);
         let mut has_lost_routes = false;
         for item in wanted.items {
             let position = self.position_for(item);
@@ -172,6 +174,10 @@ impl Applied {
                 }
                 Err(error) => entry.fail(&self.subject, "write", &error),
             }
+            entry
+                .servers
+                .iter()
+                .for_each(|server| server.set_isolated(is_isolated));
         }
     }
 
@@ -238,6 +244,13 @@ impl Entry {
                 let servers = servers.context("the DNS server does not run")?;
                 self.servers.push(servers.start(&site.open()?, *server).await?);
             }
+        }
+        if let Item::NetworkNames(path) = &self.item
+            && self.servers.is_empty()
+        {
+            let servers = servers.context("the DNS server does not run")?;
+            self.servers
+                .push(servers.start_before_docker(site.open()?, path).await?);
         }
         self.state = State::Written(site.write(&self.item, &self.redirections()).await?);
         self.may_exist = true;

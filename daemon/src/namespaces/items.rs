@@ -53,6 +53,8 @@ impl Site {
                 let written = links.write_sysctls(sysctl::one_of_several(&device.name)).await?;
                 written.warnings.into_iter().next().map_or(Ok(()), Err)?;
             }
+            // Its server holds its table, which nobody else can change.
+            Item::NetworkNames(_) => {}
             Item::Fences(_) | Item::Policies(_) | Item::NameServers(_) => {
                 let write = |item: &Item, tables: GuestTables| {
                     tables.write()?;
@@ -82,7 +84,9 @@ impl Site {
                     .any(|found| found.name == device.name && found.addresses.iter().any(is_it));
                 Ok(PRESENT.filter(|_present| has_it))
             }
-            Item::Route(..) | Item::Ipv6Multicast(_) | Item::OwnArpOnly(_) => Ok(PRESENT),
+            Item::Route(..) | Item::Ipv6Multicast(_) | Item::OwnArpOnly(_) | Item::NetworkNames(_) => {
+                Ok(PRESENT)
+            }
             Item::Routing(wanted) => {
                 let links = self.links().await?;
                 let is_intact =
@@ -116,7 +120,7 @@ impl Site {
             }
             // These do no harm, and end with their device.
             Item::Ipv6Multicast(_) | Item::OwnArpOnly(_) => {}
-            Item::Fences(_) | Item::Policies(_) | Item::NameServers(_) => {
+            Item::Fences(_) | Item::Policies(_) | Item::NameServers(_) | Item::NetworkNames(_) => {
                 self.with_tables(item, &[], |_item, tables| Ok(tables.remove()?))
                     .await?;
             }
@@ -166,6 +170,7 @@ fn tables(item: &Item, redirections: &[Redirection]) -> GuestTables {
         Item::Fences(wanted) => fences::tables(&wanted.fences, wanted.host, wanted.prefix),
         Item::Policies(wanted) => outside::tables(&wanted.rules, &wanted.spared, wanted.audits),
         Item::NameServers(_) => redirect::tables(redirections),
+        Item::NetworkNames(_) => redirect::left_before_docker(),
         Item::Address(..)
         | Item::Route(..)
         | Item::Ipv6Multicast(_)

@@ -16,6 +16,7 @@ mod routing;
 pub(crate) mod stale_connections;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use api::catalog::{self, Code};
@@ -84,9 +85,23 @@ struct State {
     direct_routes: BTreeSet<String>,
     host_networks: BTreeSet<IpNetwork>,
     exposed: Vec<IpNetwork>,
-    /// Only namespaces with items have an entry, so most containers cost nothing here
+    /// The namespaces that a runtime is still setting up, each with an item that cannot wait for its interfaces
+    expected: BTreeMap<NetnsId, (Namespace, Item)>,
+    /// Only namespaces with items have an entry
     applied: BTreeMap<NetnsId, Arc<tokio::sync::Mutex<Applied>>>,
     failures: BTreeMap<NetnsId, Vec<Failure>>,
+}
+
+/// An interface that is on its way into a namespace, until it is dropped
+#[derive(Debug)]
+pub(crate) struct Expectation<'a>(&'a Namespaces, NetnsId);
+
+impl Drop for Expectation<'_> {
+    fn drop(&mut self) {
+        let Self(namespaces, id) = self;
+        namespaces.state().expected.remove(id);
+        namespaces.0.has_work.notify_one();
+    }
 }
 
 impl Namespaces {
@@ -133,6 +148,10 @@ impl Namespaces {
             if interfaces.iter().any(|record| record.pod.is_none()) {
                 items.extend(Item::tables());
             }
+            // On a kernel without locks, a weaved that was killed has left its rules.
+            if let Some(sandbox) = interfaces.iter().find_map(|record| record.docker_sandbox.clone()) {
+                items.push(Item::NetworkNames(sandbox));
+            }
             if let Some(namespace) = Namespace::of(interfaces[0]).filter(|_namespace| !items.is_empty()) {
                 self.applied(id, Site::Container(namespace))
                     .lock()
@@ -177,6 +196,19 @@ impl Namespaces {
     /// Enables [`Item::NameServers`]; call it before any task runs
     pub(crate) fn set_name_servers(&self, servers: InsideServers) {
         self.0.name_servers.get_or_init(|| servers);
+    }
+
+    /// Provides the names of the network in a namespace that an interface is about to enter
+    ///
+    /// Docker before 28.5 starts the process right after the move, and its first query must not fail.
+    pub(crate) async fn expect(&self, record: &Record, path: &Path) -> Option<Expectation<'_>> {
+        let item = self.view().network_names(record)?;
+        let namespace = Namespace::at(path.to_owned())?;
+        let id = namespace.id;
+        self.state().expected.insert(id, (namespace, item));
+        let expectation = Expectation(self, id);
+        self.converge(id, Depth::Changes).await;
+        Some(expectation)
     }
 
     /// Gives the host exactly these addresses, and the derived ones; returns what has failed
@@ -303,10 +335,17 @@ impl Namespaces {
                 keeps_policies,
             };
         }
+        // Before the records: an expectation ends only after its interface has a record in the namespace.
+        let expected = self.state().expected.get(&id).cloned();
         let records = self.records();
         let interfaces = Vec::from_iter(records.iter().filter(|record| record.is_in(id)));
         let Some(namespace) = interfaces.first().copied().and_then(Namespace::of) else {
-            return Wanted::default();
+            let mut wanted = Wanted::default();
+            if let Some((namespace, item)) = expected {
+                applied.site = Site::Container(namespace);
+                wanted.items.push(item);
+            }
+            return wanted;
         };
         applied.site = Site::Container(namespace);
         interfaces[0].title().clone_into(&mut applied.subject);
@@ -345,10 +384,16 @@ impl Namespaces {
         if id == self.host() {
             return Some(Site::Host(self.0.links.clone()));
         }
+        let expected = self
+            .state()
+            .expected
+            .get(&id)
+            .map(|(namespace, _item)| namespace.clone());
         self.records()
             .iter()
             .find(|record| record.is_in(id))
             .and_then(Namespace::of)
+            .or(expected)
             .map(Site::Container)
     }
 
@@ -377,10 +422,10 @@ pub(crate) async fn clear(records: Vec<Record>) {
         .filter_map(|record| Namespace::at(record.netns?))
         .map(Site::Container)
     {
-        for item in Item::tables()
-            .into_iter()
-            .chain([Item::Routing(Routing::default())])
-        {
+        for item in Item::tables().into_iter().chain([
+            Item::Routing(Routing::default()),
+            Item::NetworkNames(PathBuf::new()),
+        ]) {
             if let Err(error) = site.remove(&item).await {
                 log::debug!("cannot remove {item} from a container: {error:#}");
             }

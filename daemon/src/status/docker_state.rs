@@ -1,9 +1,10 @@
-//! The reports of weave-docker about its containers: their starts go to the status, their health and links to DNS.
+//! The reports of weave-docker about its containers: starts and settings go to the status, the rest to DNS.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use api::{ApiError, CodedProblem, DockerState, catalog};
+use tokio::sync::OnceCell;
 
 use super::Reporter;
 use super::starts::shortened;
@@ -11,10 +12,10 @@ use super::starts::shortened;
 /// Time after which a report proves nothing; a silent agent has a problem of its own
 const OUTDATED: Duration = Duration::from_secs(30);
 
-/// Maximum number of starts of each kind; other hosts get them with the status
+/// Maximum number of problems of each kind; other hosts get them with the status
 const MAX_STARTS: usize = 16;
 
-/// The starts that are pending or have failed, with the time of their report
+/// The problems in the latest report, with its time
 #[derive(Debug, Default)]
 pub(crate) struct DockerStarts(Mutex<Option<(Instant, Vec<CodedProblem>)>>);
 
@@ -32,7 +33,22 @@ impl DockerStarts {
 }
 
 impl Reporter {
-    pub(crate) async fn set_docker_state(&self, state: DockerState) -> Result<(), ApiError> {
+    /// Returns true if containers lose nothing by keeping the name servers that Docker gives them
+    pub(crate) async fn fronts_docker_resolver(&self) -> bool {
+        static HAS_NFTABLES: OnceCell<()> = OnceCell::const_new();
+        self.dns
+            .as_ref()
+            .is_some_and(dns_server::View::forwards_like_docker)
+            && HAS_NFTABLES
+                .get_or_try_init(netfilter::tables::check_kernel)
+                .await
+                .is_ok()
+    }
+
+    pub(crate) async fn set_docker_state(&self, mut state: DockerState) -> Result<(), ApiError> {
+        if let Some(dns) = &self.dns {
+            dns.set_docker_resolvers(std::mem::take(&mut state.resolvers));
+        }
         *self
             .docker_starts
             .0
@@ -87,6 +103,16 @@ fn problems(state: &DockerState) -> Vec<CodedProblem> {
             );
             problems.push(code.problem(name, message));
         }
+    }
+    // The texts contain values that users have chosen.
+    let printable = |text: &str| text.replace(char::is_control, " ");
+    for (name, message) in state.open_ports.iter().take(MAX_STARTS) {
+        problems.push(catalog::PORTS_OPEN.problem(shortened(name), printable(message)));
+    }
+    let ignored = state.ignored_settings.iter();
+    let ignored = ignored.flat_map(|(name, warnings)| warnings.iter().map(move |warning| (name, warning)));
+    for (name, warning) in ignored.take(MAX_STARTS) {
+        problems.push(catalog::SETTING_IGNORED.problem(shortened(name), printable(warning)));
     }
     problems
 }

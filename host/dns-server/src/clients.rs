@@ -17,6 +17,8 @@ use tokio_util::sync::CancellationToken;
 
 use link::LinkChanges;
 
+use super::docker_resolver::Sandbox;
+
 /// Maximum age of the known addresses when an unknown client sends a query, because a change may have been missed
 const MAX_AGE: Duration = Duration::from_secs(1);
 
@@ -37,7 +39,7 @@ pub(super) enum Client {
 }
 
 /// Servers for the external names of a client
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 pub(super) enum Forwarding {
     /// The servers of this host
     AsHost,
@@ -45,10 +47,12 @@ pub(super) enum Forwarding {
     AsDocker,
     /// None: a container without a route out gets none through queries
     Never,
+    /// Docker's resolver in the container, to which the client has sent its query
+    ToDocker(Arc<Sandbox>),
 }
 
 /// The sender of a query
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub(super) struct Asker {
     pub(super) address: IpAddr,
     pub(super) kind: Client,
@@ -57,7 +61,7 @@ pub(super) struct Asker {
 
 impl Asker {
     /// Returns true if it may use this server
-    pub(super) fn is_accepted(self) -> bool {
+    pub(super) fn is_accepted(&self) -> bool {
         self.kind != Client::Unknown
     }
 }

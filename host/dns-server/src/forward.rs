@@ -103,22 +103,23 @@ fn socket_of(sockets: &[(SocketAddr, Arc<UdpSocket>)], server: SocketAddr) -> Op
 }
 
 fn datagram(server: SocketAddr, socket: Arc<UdpSocket>) -> Waiting {
-    let receive = async move {
-        loop {
-            // The ICMP error of a closed port does not make the socket readable.
-            let ready = socket.ready(Interest::READABLE | Interest::ERROR).await?;
-            if ready.is_error() && !ready.is_readable() {
-                let error = socket.take_error()?;
-                return Err(error.unwrap_or_else(|| io::ErrorKind::ConnectionRefused.into()));
-            }
-            match try_receive(&socket) {
-                Ok(bytes) => return Ok(bytes),
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                Err(error) => return Err(error),
-            }
+    Box::pin(async move { (server, receive(&socket).await) })
+}
+
+/// Waits for a datagram on a connected socket, or for its refusal
+pub(super) async fn receive(socket: &UdpSocket) -> io::Result<Vec<u8>> {
+    loop {
+        // The ICMP error of a closed port does not make the socket readable.
+        let ready = socket.ready(Interest::READABLE | Interest::ERROR).await?;
+        if ready.is_error() && !ready.is_readable() {
+            let error = socket.take_error()?;
+            return Err(error.unwrap_or_else(|| io::ErrorKind::ConnectionRefused.into()));
         }
-    };
-    Box::pin(async move { (server, receive.await) })
+        match try_receive(socket) {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+            received => return received,
+        }
+    }
 }
 
 /// Receives a datagram; its large buffer is no part of a future

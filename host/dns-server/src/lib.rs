@@ -9,6 +9,7 @@
 mod clients;
 mod compat;
 mod datagrams;
+mod docker_resolver;
 mod docker_servers;
 mod forward;
 mod framing;
@@ -23,6 +24,7 @@ mod tests;
 mod udp;
 mod upstream_servers;
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -55,6 +57,8 @@ pub struct Server {
     endpoints: Option<LocalEndpoints>,
     problems: watch::Sender<Vec<Problem>>,
     inside_problems: watch::Sender<Vec<Problem>>,
+    /// Tasks that must end before the server does
+    tasks: TaskTracker,
     rng: StdRng,
 }
 
@@ -80,6 +84,16 @@ impl View {
     /// Returns the servers for other names
     pub fn upstreams(&self) -> Vec<SocketAddr> {
         self.responder.upstreams()
+    }
+
+    /// Returns true if Docker gives its containers the same servers for other names
+    pub fn forwards_like_docker(&self) -> bool {
+        self.responder.forwards_like_docker()
+    }
+
+    /// Replaces the facts about Docker's resolvers, by the paths of their network namespaces
+    pub fn set_docker_resolvers(&self, resolvers: BTreeMap<String, api::DockerResolver>) {
+        self.responder.docker_reports.set(resolvers);
     }
 
     /// Returns the time to live of responses in seconds
@@ -120,6 +134,7 @@ impl Server {
             listeners,
             problems: watch::Sender::default(),
             inside_problems: watch::Sender::default(),
+            tasks: TaskTracker::new(),
             rng,
         })
     }
@@ -144,7 +159,7 @@ impl Server {
         self.endpoints = None;
         let task = Task {
             responder: Arc::clone(&self.responder),
-            tasks: TaskTracker::new(),
+            tasks: self.tasks.clone(),
             closed: stop.clone(),
             rng: StdRng::from_rng(&mut self.rng),
             inside: None,
@@ -154,7 +169,7 @@ impl Server {
 
     /// Serves the wanted addresses until `stop`
     pub async fn serve(mut self, stop: CancellationToken) {
-        let tasks = TaskTracker::new();
+        let tasks = self.tasks;
         let mut main = Task {
             responder: Arc::clone(&self.responder),
             tasks: tasks.clone(),

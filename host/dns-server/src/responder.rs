@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
+use dns::docker_resolver::{Verdict, queried_name, verdict};
 use dns::{Answer, Authority, Forward, Transport, Zone};
 use endpoints::Records;
 use ipnetwork::Ipv4Network;
@@ -19,6 +20,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::clients::{Asker, Client, Clients, Forwarding, account};
+use super::docker_resolver::{Reports, Sandbox};
 use super::docker_servers::DockerServers;
 use super::forward::{self, History};
 use super::shares::{Share, Shares};
@@ -116,6 +118,7 @@ pub(super) struct Responder {
     zone: watch::Receiver<Zone>,
     servers: Servers,
     docker_servers: Option<DockerServers>,
+    pub(super) docker_reports: Reports,
     history: History,
     listening: ArcSwap<Vec<SocketAddr>>,
     clients: Clients,
@@ -159,7 +162,9 @@ impl Task {
         let from = prefix
             .and_then(|prefix| prefix.ipv4_of(from))
             .map_or(from, IpAddr::V4);
-        self.inside.unwrap_or_else(|| self.responder.clients.asker(from))
+        self.inside
+            .clone()
+            .unwrap_or_else(|| self.responder.clients.asker(from))
     }
 }
 
@@ -181,6 +186,8 @@ pub(super) enum Pending {
     Forward(Box<Forward>),
     /// The subnets of the container with this address are read
     Subnets(Asker, Ipv4Addr),
+    /// Docker's resolver has a say; the bytes are this server's own response, in case Docker lacks the name
+    Docker(Arc<Sandbox>, Option<Vec<u8>>),
 }
 
 impl Responder {
@@ -190,6 +197,7 @@ impl Responder {
             zone,
             servers: Servers::new(settings.upstreams),
             docker_servers: settings.follows_docker.then(DockerServers::default),
+            docker_reports: Reports::default(),
             history: History::default(),
             listening: ArcSwap::default(),
             clients: settings.clients,
@@ -222,7 +230,7 @@ impl Responder {
     pub(super) fn handle(
         &self,
         query: &[u8],
-        from: Asker,
+        from: &Asker,
         transport: Transport,
         rng: &mut StdRng,
     ) -> Outcome {
@@ -230,6 +238,9 @@ impl Responder {
         if !from.is_accepted() {
             Counters::count(&self.counters.refused);
             return dns::refused(query).map_or(Outcome::Drop, Outcome::Reply);
+        }
+        if let Forwarding::ToDocker(sandbox) = &from.forwarding {
+            return self.handle_before_docker(sandbox, query, transport, rng);
         }
         match self.answer((query, transport), from, None, rng) {
             Answer::Reply(reply) => Outcome::Reply(reply),
@@ -240,7 +251,7 @@ impl Responder {
                     reply.map_or(Outcome::Drop, Outcome::Reply)
                 }
                 Err(container) => match self.forwarded.take(account(from.address), Instant::now()) {
-                    Some(share) => Outcome::Pending(Pending::Subnets(from, container), share),
+                    Some(share) => Outcome::Pending(Pending::Subnets(from.clone(), container), share),
                     None => {
                         let reply = self.respond_in(from, &[], query, transport, rng);
                         reply.map_or(Outcome::Drop, Outcome::Reply)
@@ -286,15 +297,111 @@ impl Responder {
                     () = share.revoked() => Vec::new(),
                     subnets = found => subnets,
                 };
-                self.respond_in(from, &subnets, query, transport, rng)
+                self.respond_in(&from, &subnets, query, transport, rng)
+            }
+            Pending::Docker(sandbox, own) => {
+                let response = tokio::select! {
+                    () = share.revoked() => None,
+                    response = self.finish_with_docker(&sandbox, own, query, transport, rng) => response,
+                };
+                response.or_else(|| self.failure(query))
             }
         }
+    }
+
+    /// Returns true if Docker gives its containers the servers that this one would ask for them
+    pub(super) fn forwards_like_docker(&self) -> bool {
+        if self.docker_servers.is_some() {
+            return true;
+        }
+        let now = Instant::now();
+        let of_host = || Servers::new(Upstreams::File(options::RESOLV_CONF.into())).current(&[], now);
+        self.upstreams() == DockerServers::default().current(&[], now).unwrap_or_else(of_host)
+    }
+
+    fn subnets_in(&self, sandbox: &Sandbox) -> Vec<Ipv4Network> {
+        let subnets = self.subnets.as_ref();
+        subnets
+            .map(|subnets| subnets.of_sandbox(&sandbox.path))
+            .unwrap_or_default()
+    }
+
+    fn handle_before_docker(
+        &self,
+        sandbox: &Arc<Sandbox>,
+        query: &[u8],
+        transport: Transport,
+        rng: &mut StdRng,
+    ) -> Outcome {
+        let subnets = self.subnets_in(sandbox);
+        let zone = self.zone.borrow();
+        let name = queried_name(query).unwrap_or_default();
+        let is_local = match zone.domain().host(&name) {
+            Some(_in_the_domain) => Some(false),
+            None => self.docker_reports.is_local(sandbox, &name),
+        };
+        let answer = self
+            .authority
+            .answer_before_docker(query, transport, &subnets, &zone, rng);
+        let own = match (answer, is_local) {
+            (Answer::Reply(reply), Some(false)) => return Outcome::Reply(reply),
+            (Answer::Reply(reply), None) => Some(reply),
+            (Answer::Reply(_), Some(true)) | (Answer::Forward | Answer::NeedsSubnets, _) => None,
+            (Answer::Drop, _) => {
+                Counters::count(&self.counters.dropped);
+                return Outcome::Drop;
+            }
+        };
+        let client = subnets
+            .first()
+            .map_or(Ipv4Addr::UNSPECIFIED, |subnet| subnet.ip());
+        match self.forwarded.take(client.into(), Instant::now()) {
+            Some(share) => Outcome::Pending(Pending::Docker(Arc::clone(sandbox), own), share),
+            None => own
+                .or_else(|| self.failure(query))
+                .map_or(Outcome::Drop, Outcome::Reply),
+        }
+    }
+
+    async fn finish_with_docker(
+        &self,
+        sandbox: &Sandbox,
+        own: Option<Vec<u8>>,
+        query: &[u8],
+        transport: Transport,
+        rng: &mut StdRng,
+    ) -> Option<Vec<u8>> {
+        let reports = &self.docker_reports;
+        let name = queried_name(query)?;
+        if own.is_some() && !reports.find_out(sandbox, &name, query).await {
+            return own;
+        }
+        let is_local = own.is_some() || reports.is_local(sandbox, &name) == Some(true);
+        let verdict_of = |response: &Option<Vec<u8>>| response.as_deref().map_or(Verdict::Failure, verdict);
+        let mut response = sandbox.ask(query, transport).await;
+        if verdict_of(&response) == Verdict::Failure && reports.needs_proxy(sandbox).await {
+            let forward = self.upstream_query(query, &Forwarding::AsDocker, transport, rng)?;
+            Counters::count(&self.counters.forwarded);
+            response = forward::resolve(forward, transport, &self.history).await;
+        }
+        // The container has no search domain of weaved, by which it would find a name with dots.
+        if !is_local && matches!(verdict_of(&response), Verdict::Nothing | Verdict::Failure) {
+            let subnets = self.subnets_in(sandbox);
+            let zone = self.zone.borrow();
+            if let Answer::Reply(reply) = self
+                .authority
+                .answer_after_docker(query, transport, &subnets, &zone, rng)
+            {
+                return Some(reply);
+            }
+        }
+        response
     }
 
     fn answer(
         &self,
         (query, transport): (&[u8], Transport),
-        from: Asker,
+        from: &Asker,
         subnets: Option<&[Ipv4Network]>,
         rng: &mut StdRng,
     ) -> Answer {
@@ -310,7 +417,7 @@ impl Responder {
     }
 
     /// Returns the subnets of a client, or the address of a container whose subnets must be read first
-    fn subnets(&self, from: Asker) -> Result<Vec<Ipv4Network>, Ipv4Addr> {
+    fn subnets(&self, from: &Asker) -> Result<Vec<Ipv4Network>, Ipv4Addr> {
         match (from.kind, from.address.to_canonical(), &self.subnets) {
             (Client::ThisHost, ..) => Ok(self.clients.exposed()),
             (Client::Container, IpAddr::V4(container), Some(subnets)) => {
@@ -323,7 +430,7 @@ impl Responder {
     /// Returns the response for a client in these subnets
     fn respond_in(
         &self,
-        from: Asker,
+        from: &Asker,
         subnets: &[Ipv4Network],
         query: &[u8],
         transport: Transport,
@@ -341,29 +448,44 @@ impl Responder {
         dns::servfail(query)
     }
 
-    fn forward(&self, query: &[u8], from: Asker, transport: Transport, rng: &mut StdRng) -> Outcome {
-        let now = Instant::now();
-        let own = self.listening.load();
-        let of_docker = match from.forwarding {
-            Forwarding::Never => return dns::refused(query).map_or(Outcome::Drop, Outcome::Reply),
-            Forwarding::AsDocker => self.docker_servers.as_ref().and_then(|it| it.current(&own, now)),
-            Forwarding::AsHost => None,
-        };
-        let mut servers = of_docker.unwrap_or_else(|| self.servers.current(&own, now));
-        let silent = self.history.lock().rank(&mut servers, now);
-        let is_lossy = transport == Transport::Udp;
-        if let Some(copy) = silent.and_then(|server| Forward::new(query, &[server], false, rng, now)) {
-            // It outlasts the query, and ends by its own time limit.
-            let history = self.history.clone();
-            tokio::spawn(async move { forward::resolve(copy, transport, &history).await });
+    fn forward(&self, query: &[u8], from: &Asker, transport: Transport, rng: &mut StdRng) -> Outcome {
+        if matches!(from.forwarding, Forwarding::Never) {
+            return dns::refused(query).map_or(Outcome::Drop, Outcome::Reply);
         }
-        let forward = Forward::new(query, &servers, is_lossy, rng, now);
-        match forward.and_then(|forward| Some((forward, self.forwarded.take(account(from.address), now)?))) {
+        let forward = self.upstream_query(query, &from.forwarding, transport, rng);
+        let share = || self.forwarded.take(account(from.address), Instant::now());
+        match forward.and_then(|forward| Some((forward, share()?))) {
             Some((forward, share)) => {
                 Counters::count(&self.counters.forwarded);
                 Outcome::Pending(Pending::Forward(Box::new(forward)), share)
             }
             None => self.failure(query).map_or(Outcome::Drop, Outcome::Reply),
         }
+    }
+
+    /// Returns the forwarding of a query to the upstream servers of a client
+    fn upstream_query(
+        &self,
+        query: &[u8],
+        forwarding: &Forwarding,
+        transport: Transport,
+        rng: &mut StdRng,
+    ) -> Option<Forward> {
+        let now = Instant::now();
+        let own = self.listening.load();
+        let of_docker = self
+            .docker_servers
+            .as_ref()
+            .filter(|_servers| matches!(forwarding, Forwarding::AsDocker));
+        let mut servers = of_docker
+            .and_then(|servers| servers.current(&own, now))
+            .unwrap_or_else(|| self.servers.current(&own, now));
+        let silent = self.history.lock().rank(&mut servers, now);
+        if let Some(copy) = silent.and_then(|server| Forward::new(query, &[server], false, rng, now)) {
+            // It outlasts the query, and ends by its own time limit.
+            let history = self.history.clone();
+            tokio::spawn(async move { forward::resolve(copy, transport, &history).await });
+        }
+        Forward::new(query, &servers, transport == Transport::Udp, rng, now)
     }
 }

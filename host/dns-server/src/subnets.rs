@@ -87,6 +87,17 @@ impl Subnets {
         (is_other || records.iter().len() == 0).then(Vec::new)
     }
 
+    /// Returns the subnets of the container in a namespace of Docker, also of interfaces that are still on their way
+    pub(super) fn of_sandbox(&self, path: &Path) -> Vec<Ipv4Network> {
+        let records = self.records();
+        let interfaces = records
+            .iter()
+            .filter(|record| record.docker_sandbox.as_deref() == Some(path));
+        interfaces
+            .flat_map(|record| api::ipv4_networks(&record.addresses))
+            .collect()
+    }
+
     /// Returns the subnets of the container with this address, after a read of the containers' namespaces
     pub(super) async fn find(&self, client: Ipv4Addr) -> Vec<Ipv4Network> {
         let mut last = self.last_read.lock().await;

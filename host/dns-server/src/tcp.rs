@@ -57,7 +57,7 @@ pub(super) async fn serve(mut task: Task, listener: TcpListener) {
                     let ended = tokio::select! {
                         () = closed.cancelled() => return,
                         () = share.revoked() => return Counters::count(&responder.counters.closed),
-                        ended = serve_connection(&responder, stream, (from, &share), rng) => ended,
+                        ended = serve_connection(&responder, stream, (&from, &share), rng) => ended,
                     };
                     if let Err(error) = ended {
                         log::debug!("DNS connection from {}: {error}", from.address);
@@ -76,7 +76,7 @@ pub(super) async fn serve(mut task: Task, listener: TcpListener) {
 async fn serve_connection(
     responder: &Responder,
     stream: TcpStream,
-    (from, connection): (Asker, &Share),
+    (from, connection): (&Asker, &Share),
     rng: StdRng,
 ) -> io::Result<()> {
     stream.set_nodelay(true)?;

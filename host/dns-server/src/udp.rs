@@ -70,7 +70,10 @@ fn handle_some(
         };
         let query = &buffer[..length];
         let asker = task.asker(from.client.ip());
-        match task.responder.handle(query, asker, Transport::Udp, &mut task.rng) {
+        match task
+            .responder
+            .handle(query, &asker, Transport::Udp, &mut task.rng)
+        {
             Outcome::Reply(reply) => send(&task.responder, socket, &reply, &from),
             Outcome::Pending(pending, share) => {
                 let (responder, closed) = (Arc::clone(&task.responder), task.closed.clone());

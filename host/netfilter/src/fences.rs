@@ -29,11 +29,12 @@ pub fn set(fences: &[Fence], host: Option<Mac>, prefix: Option<Ipv6Prefix>) -> R
 
 /// Returns the tables that [`set`] writes
 pub fn tables(fences: &[Fence], host: Option<Mac>, prefix: Option<Ipv6Prefix>) -> GuestTables {
-    let for_ipv6 = prefix.map(|prefix| table(fences, host, Some(prefix)));
+    let has_ipv6 = prefix.is_some() || fences.iter().any(|fence| !fence.own_ipv6.is_empty());
+    let for_ipv6 = has_ipv6.then(|| table(Ip::V6, fences, host, prefix));
     GuestTables(vec![
         (
             GuestTable::for_version(Ip::V4, NAME),
-            Some(table(fences, host, None)),
+            Some(table(Ip::V4, fences, host, None)),
         ),
         (GuestTable::for_version(Ip::V6, NAME), for_ipv6),
     ])
@@ -53,11 +54,11 @@ pub fn fingerprint() -> std::io::Result<Option<u64>> {
     Ok(ipv4?.map(|ipv4| ipv4 ^ ipv6.rotate_left(1)))
 }
 
-/// Returns the table for IPv6 with a prefix, and that for IPv4 without one
-fn table(fences: &[Fence], host: Option<Mac>, prefix: Option<Ipv6Prefix>) -> Table {
+/// Returns the table for one version; that for IPv4 has no prefix
+fn table(ip: Ip, fences: &[Fence], host: Option<Mac>, prefix: Option<Ipv6Prefix>) -> Table {
     let mut table = Table::default();
     let mut refuse = DROP;
-    if prefix.is_some() {
+    if ip == Ip::V6 {
         // The kernel confirms a neighbor from its link-local address.
         let unless_discovery = [accept_discovery(), vec![vec![DROP]]].concat();
         table
@@ -68,9 +69,15 @@ fn table(fences: &[Fence], host: Option<Mac>, prefix: Option<Ipv6Prefix>) -> Tab
     let mut arriving = Vec::new();
     let mut leaving = Vec::new();
     for fence in fences {
-        let mut refusals = refusals(&mut table, fence, prefix);
+        let mut refusals = if ip == Ip::V6 && !fence.own_ipv6.is_empty() {
+            refusals_beside_own_ipv6(&mut table, fence, prefix)
+        } else if ip == Ip::V4 || prefix.is_some() {
+            refusals(&mut table, fence, prefix)
+        } else {
+            continue;
+        };
         // A link-local address does not tell to which network its holder belongs.
-        if prefix.is_some() && !fence.only_groups {
+        if ip == Ip::V6 && !fence.only_groups {
             let is_link_local = Ip::V6.source().is_inside(LINK_LOCAL);
             leaving.push(vec![
                 is_link_local.clone(),
@@ -90,6 +97,25 @@ fn table(fences: &[Fence], host: Option<Mac>, prefix: Option<Ipv6Prefix>) -> Tab
         table = table.with_chain(ChainKind::Filter, Hook::Output, RAW, leaving);
     }
     table.with_chain(ChainKind::Filter, Hook::Prerouting, RAW, arriving)
+}
+
+/// Like [`refusals`], for an interface in the IPv6 subnet of its network; other such networks can have any subnet
+fn refusals_beside_own_ipv6(table: &mut Table, fence: &Fence, prefix: Option<Ipv6Prefix>) -> Vec<Rule> {
+    let source = Ip::V6.source();
+    let derived = fence
+        .own
+        .iter()
+        .filter_map(|own| Some(prefix?.network(*own).into()));
+    let own = fence.own_ipv6.iter().copied().chain(derived);
+    let is_stranger = Vec::from_iter(own.map(|subnet| source.is_outside(subnet)));
+    let routed = format!("routed-{}", table.sets.len());
+    table
+        .sets
+        .insert(routed.clone(), Set::networks(Ip::V6, &fence.routed));
+    let is_to_group = Ip::V6.destination().is_inside(Ip::V6.multicast());
+    [is_to_group, source.is_not_in(&routed)]
+        .map(|test| [is_stranger.clone(), vec![test]].concat())
+        .into()
 }
 
 /// Returns the tests for each kind of packet to drop, and adds their sets; most packets fail the first test

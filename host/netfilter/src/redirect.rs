@@ -5,17 +5,24 @@
 use std::net::Ipv4Addr;
 
 use api::PortProtocol;
+use ipnetwork::{IpNetwork, Ipv4Network};
 
 pub use crate::compat::dns;
-use crate::tables::rule::{Ip, Statement, to_port};
-use crate::tables::{self, Chain, ChainKind, GuestTable, GuestTables, Hook, Table, TableError};
+use crate::tables::rule::{ACCEPT, End, Ip, Statement, to_port};
+use crate::tables::{self, Chain, ChainKind, GuestTable, GuestTables, HeldTable, Hook, Table, TableError};
 
 /// Usual priority of destination NAT
 const DSTNAT: i32 = -100;
 const DOMAIN_PORT: u16 = 53;
 const NAME: &str = "weave-dns";
 
-/// The address to which a container sends its queries, and the ports of 127.0.0.1 that get them
+/// Priority before conntrack, and so before Docker's own NAT
+const RAW: i32 = -300;
+const BEFORE_DOCKER: &str = "weave-names";
+const LOOPBACK: IpNetwork =
+    IpNetwork::V4(Ipv4Network::new_checked(Ipv4Addr::new(127, 0, 0, 0), 8).expect("a valid length"));
+
+/// The address to which a container sends its queries, and the ports on its loopback device that get them
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Redirection {
     /// The address
@@ -39,6 +46,41 @@ pub fn tables(redirections: &[Redirection]) -> GuestTables {
 pub fn dns_queries(server: Ipv4Addr, udp: u16, tcp: u16) -> Result<(), TableError> {
     let (name, chain) = chain(Redirection { server, udp, tcp });
     tables::set_chain_once(NAME, &name, &chain)
+}
+
+/// Sends the queries for Docker's resolver to other ports of its address, except those from `exempt`
+///
+/// The rules keep no state. With NAT, a client that keeps its socket, as nginx does, would stay with a server that has
+/// ended. It blocks, and acts in the calling thread's network namespace.
+pub fn before_docker(to: Redirection, exempt: Ipv4Addr) -> Result<HeldTable, TableError> {
+    let server = to.server.into();
+    let mut rules = Vec::new();
+    for (protocol, port) in [(PortProtocol::Udp, to.udp), (PortProtocol::Tcp, to.tcp)] {
+        rules.push(vec![
+            Ip::V4.destination().is(&server),
+            Ip::V4.source().is_not(&exempt.into()),
+            to_port(protocol, DOMAIN_PORT),
+            Statement::SetPort(End::Destination, port),
+            Statement::Notrack,
+            ACCEPT,
+        ]);
+        rules.push(vec![
+            Ip::V4.source().is(&server),
+            End::Source.port(protocol).is(&port),
+            Statement::SetPort(End::Source, DOMAIN_PORT),
+            Statement::Notrack,
+            ACCEPT,
+        ]);
+    }
+    // All other packets of the container end at the first rule.
+    rules.insert(0, vec![Ip::V4.destination().is_outside(LOOPBACK), ACCEPT]);
+    let table = Table::default().with_chain(ChainKind::Filter, Hook::Output, RAW, rules);
+    GuestTable::for_version(Ip::V4, BEFORE_DOCKER).hold(to.udp, &table)
+}
+
+/// Returns the table that [`before_docker`] leaves on a kernel without locks, for its removal
+pub fn left_before_docker() -> GuestTables {
+    GuestTables(vec![(GuestTable::for_version(Ip::V4, BEFORE_DOCKER), None)])
 }
 
 fn chain(Redirection { server, udp, tcp }: Redirection) -> (String, Chain) {

@@ -133,6 +133,11 @@ impl Dockerd {
         *self.version() >= Some(KNOWN)
     }
 
+    /// Returns true before Docker 23, which looks for a name server on 127.0.0.1 inside a container with a search list
+    pub(crate) fn mistakes_loopback(&self) -> bool {
+        *self.version() < Some((1, 42))
+    }
+
     /// Returns the status with which Docker answers the simplest request; has no time limit
     pub(crate) async fn ping(&self) -> Result<StatusCode, DockerError> {
         Ok(self.open(Method::GET, "/_ping", None).await?.status())

@@ -103,7 +103,7 @@ impl DockerWatcher {
             }
             let mut on_network = plain.clone();
             on_network.address = connected.address().map(|address| address.ip().into());
-            on_network.dns_name = domain.and_then(|domain| self.own_name(container, connected, domain));
+            on_network.dns_name = domain.and_then(|domain| self.names_of(container, connected, domain).own);
             let labeled = self.images.for_policies(&self.docker, container.labeled()).await;
             on_network.labels = labeled.ok().map(|labeled| labeled.labels.unwrap_or_default());
             all.push(on_network);

@@ -3,13 +3,15 @@
 use std::sync::Arc;
 
 use api::{InterfaceNaming, routes};
-use docker::connected::{Connected, Networks};
+use docker::connected::{Connected, LAN_DRIVERS, Networks};
 use model::ContainerId;
 
 use super::DockerWatcher;
 use crate::container::Container;
+use crate::dockerd::DockerError;
 use crate::endpoint_cache::{Endpoint, MulticastSuccessor};
 use crate::owners::LiveEndpoint;
+use crate::start_plan;
 
 impl DockerWatcher {
     /// Returns the id that a container has in weaved on a network of this driver, or gets at its next start
@@ -61,6 +63,7 @@ impl DockerWatcher {
             multicast: self.cache.network(&connected.network_id).has_multicast,
             address: connected.address().map(|address| address.ip().into()),
             naming: InterfaceNaming::Unchanged,
+            own_name: None,
             dns_server: None,
             narrowed: None,
             early_names: None,
@@ -74,6 +77,20 @@ impl DockerWatcher {
         self.cache.owners.insert(&connected.endpoint_id, live);
     }
 
+    /// Repeats the options of an endpoint whose container runs: it may be older than them, or have got its way out late
+    pub(super) async fn send_options(&self, key: &ContainerId, container: &Container, connected: &Connected) {
+        let network = self.cache.network(&connected.network_id);
+        let options = start_plan::options(key, container.netns(), &network, self.policies.serves_names());
+        if !options.netns.is_empty()
+            && let Err(error) = self
+                .weaved
+                .call_with(&routes::SET_ENDPOINT_OPTIONS, &options)
+                .await
+        {
+            self.repeat_if_away(&error);
+        }
+    }
+
     /// Returns true if the interface has the multicast route of its container
     pub(super) fn add_multicast_interface(&self, container: &Container, connected: &Connected) -> bool {
         let choice = self.cache.records.get().multicast.get(container.id()).cloned();
@@ -85,12 +102,27 @@ impl DockerWatcher {
         )
     }
 
-    /// Follows a container whose multicast has to stay on a LAN that it has joined, or needs a route after leaving one
-    pub(super) async fn on_lans_changed(&self, id: &str) {
-        if let Ok(Some(container)) = self.container(id).await {
-            container
-                .connected()
-                .for_each(|connected| self.complete_multicast(&container, connected));
+    /// Follows a container that has left a network, or joined one of another driver
+    pub(super) async fn on_memberships_changed(&self, id: &str, driver: &str) -> Result<(), DockerError> {
+        let Some(container) = self.container(id).await? else {
+            return Ok(());
+        };
+        for connected in container.connected() {
+            // Its multicast has to stay on a LAN that it has joined, or needs a route after leaving one.
+            if LAN_DRIVERS.contains(&driver) {
+                self.complete_multicast(&container, connected);
+            }
+            self.limit_gateway_mtu(&container, connected).await;
+        }
+        Ok(())
+    }
+
+    /// Applies the MTU of a network to a way out that Docker may have added since the join
+    pub(super) async fn limit_gateway_mtu(&self, container: &Container, connected: &Connected) {
+        if self.cache.network(&connected.network_id).mtu.is_some()
+            && let Some(endpoint) = self.cache.get(&connected.endpoint_id)
+        {
+            self.send_options(&endpoint.container, container, connected).await;
         }
     }
 

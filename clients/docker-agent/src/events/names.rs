@@ -3,13 +3,13 @@
 use api::{ContainerSpec, ErrorKind, NameRequest, RenameRequest, routes};
 use api_client::ClientError;
 use docker::connected::Connected;
-use docker::names::alias_in_domain;
+use futures_util::future::join_all;
 use model::ContainerId;
 
 use super::DockerWatcher;
 use crate::container::Container;
+use crate::container_names::Names;
 use crate::dockerd::DockerError;
-use crate::endpoint_cache::DockerNames;
 use crate::labels::Joiner;
 use crate::weaved::user_message;
 
@@ -40,11 +40,8 @@ impl DockerWatcher {
         let networks = self.networks().await?;
         for connected in container.connected() {
             if let Some(key) = self.key(&container, connected, &networks) {
-                self.update_name(&key, &container, connected, &domain).await;
-                if !connected.endpoint_id.is_empty() {
-                    // An alias may equal the previous name.
-                    self.add_aliases(&key, &container, connected, &domain).await;
-                }
+                // An alias may equal the previous name.
+                self.update_names(&key, &container, connected, &domain).await;
             }
         }
         if container.connected().any(Connected::is_by_proxy) {
@@ -61,41 +58,38 @@ impl DockerWatcher {
         Ok(())
     }
 
-    /// Sets the DNS name of a container on a network to Docker's name, unless the client chose another
-    pub(super) async fn update_name(
+    pub(super) fn names_of(&self, container: &Container, connected: &Connected, domain: &str) -> Names {
+        Names::of(container, connected, domain, self.policies.hostname())
+    }
+
+    /// Gives a container its names on a network, now or at its next start
+    pub(super) async fn update_names(
         &self,
         key: &ContainerId,
         container: &Container,
         connected: &Connected,
         domain: &str,
     ) {
-        let Some(name) = self.own_name(container, connected, domain) else {
-            return;
-        };
-        if connected.is_by_proxy() {
+        let names = self.names_of(container, connected, domain);
+        if connected.is_by_proxy() && names.own.is_some() {
             // Docker sends the original name to the driver at every start.
-            let renamed = is_renamed(container, connected).then(|| name.clone());
+            let renamed = names.own.clone().filter(|_name| is_renamed(container, connected));
             self.cache.set_renamed(key, renamed);
         }
         if !connected.endpoint_id.is_empty() {
-            self.rename(key.clone(), None, name).await;
+            self.send_names(key, names).await;
         }
     }
 
-    /// Returns the full name of a container on a network; none if it is invalid, or the client of the proxy chose one
-    pub(super) fn own_name(
-        &self,
-        container: &Container,
-        connected: &Connected,
-        domain: &str,
-    ) -> Option<String> {
-        if connected.is_by_proxy() && connected.docker_name().is_none() {
-            None
-        } else if connected.is_by_proxy() || container.derived_hostname().is_some() {
-            self.policies.name_in(container.name(), domain)
-        } else {
-            container.name_in(domain)
-        }
+    /// Returns true if weaved has accepted all of them
+    async fn send_names(&self, key: &ContainerId, names: Names) -> bool {
+        let has_name = match names.own {
+            Some(name) => self.rename(key.clone(), None, name).await,
+            None => true,
+        };
+        // Together, they share one write to the disk.
+        let added = join_all(names.aliases.iter().map(|alias| self.add_alias(key, alias))).await;
+        has_name && !added.contains(&false)
     }
 
     /// Returns true if weaved has accepted the name
@@ -135,49 +129,40 @@ impl DockerWatcher {
             Some(domain) => domain,
             None => self.names_domain().await?,
         };
-        let names = docker_names(&container, connected);
+        let names = self.names_of(&container, connected, &domain);
         // The caller may give up at any of the requests.
         self.cache
             .set_early_names(&join.endpoint_id, names.clone(), false);
-        let has_name = match self.own_name(&container, connected, &domain) {
-            Some(name) => self.rename(key.clone(), None, name).await,
-            None => false,
-        };
-        let has_aliases = self.add_aliases(key, &container, connected, &domain).await;
-        self.cache
-            .set_early_names(&join.endpoint_id, names, has_name && has_aliases);
+        let are_complete = self.send_names(key, names.clone()).await;
+        self.cache.set_early_names(&join.endpoint_id, names, are_complete);
         Some(())
     }
 
     /// Sets the names of a container that has joined a network, unless it has got the same ones before its start
     pub(super) async fn name_joined(&self, key: &ContainerId, container: &Container, connected: &Connected) {
         let endpoint = self.cache.get(&connected.endpoint_id);
-        let early = endpoint.and_then(|endpoint| endpoint.early_names);
-        let names = docker_names(container, connected);
-        if early
-            .as_ref()
-            .is_some_and(|early| early.are_complete && early.names == names)
-        {
+        let early = endpoint
+            .and_then(|endpoint| endpoint.early_names)
+            .unwrap_or_default();
+        let is_as_sent = |domain: String| early.names == self.names_of(container, connected, &domain);
+        if early.are_complete && self.policies.last_names_domain().is_some_and(is_as_sent) {
             return;
         }
         let Some(domain) = self.names_domain().await else {
             return;
         };
-        // The driver options contain the name that the proxy chose, unless Docker renamed the container since.
-        if !connected.is_by_proxy() || is_renamed(container, connected) {
-            self.update_name(key, container, connected, &domain).await;
-        }
-        let own = self.own_name(container, connected, &domain);
-        let dropped = early
-            .iter()
-            .flat_map(|early| &early.names.aliases - &names.aliases);
-        let dropped = Vec::from_iter(dropped.filter_map(|alias| alias_in_domain(&alias, &domain)));
-        for name in dropped {
-            if own.as_ref() != Some(&name) {
-                self.remove_alias(key, &name).await;
+        let names = self.names_of(container, connected, &domain);
+        for dropped in early.names.aliases.difference(&names.aliases) {
+            if names.own.as_ref() != Some(dropped) {
+                self.remove_alias(key, dropped).await;
             }
         }
-        self.add_aliases(key, container, connected, &domain).await;
+        // The driver options contain the name that the proxy chose, unless Docker renamed the container since.
+        if connected.is_by_proxy() && !is_renamed(container, connected) {
+            self.send_names(key, Names { own: None, ..names }).await;
+        } else {
+            self.update_names(key, container, connected, &domain).await;
+        }
     }
 
     async fn remove_alias(&self, key: &ContainerId, name: &str) {
@@ -193,40 +178,17 @@ impl DockerWatcher {
         }
     }
 
-    /// Adds the aliases of a container on a network; returns true if weaved has accepted all valid ones
-    pub(super) async fn add_aliases(
-        &self,
-        key: &ContainerId,
-        container: &Container,
-        connected: &Connected,
-        domain: &str,
-    ) -> bool {
-        let own = self.own_name(container, connected, domain);
-        let mut has_all = true;
-        for alias in docker_names(container, connected).aliases {
-            let Some(name) = alias_in_domain(&alias, domain) else {
-                log::debug!("alias {} is not a valid DNS name", alias.escape_debug());
-                continue;
-            };
-            // Docker 20.10 adds the hostname as an alias, which the proxy derived from the container's name.
-            if connected.docker_name().is_some() && connected.name() == Some(&name) {
-                continue;
-            }
-            // Compose makes the container's own name an alias.
-            if !connected.is_by_proxy() && own.as_ref() == Some(&name) {
-                continue;
-            }
-            let request = name_request(key, &name);
-            if let Err(error) = self.weaved.call_with(&routes::ADD_NAMES, &request).await {
-                has_all = false;
-                self.repeat_if_away(&error);
-                log::warn!(
-                    "cannot add the DNS name {name} to {key}: {}",
-                    user_message(&error)
-                );
-            }
+    /// Returns true if weaved has accepted the name
+    async fn add_alias(&self, key: &ContainerId, name: &str) -> bool {
+        let added = self
+            .weaved
+            .call_with(&routes::ADD_NAMES, &name_request(key, name))
+            .await;
+        if let Err(error) = &added {
+            self.repeat_if_away(error);
+            log::warn!("cannot add the DNS name {name} to {key}: {}", user_message(error));
         }
-        has_all
+        added.is_ok()
     }
 }
 
@@ -236,20 +198,6 @@ fn name_request(key: &ContainerId, name: &str) -> NameRequest {
         container: Some(ContainerSpec::Name(key.to_string())),
         addresses: Vec::new(),
         name: Some(name.to_owned()),
-    }
-}
-
-fn docker_names(container: &Container, connected: &Connected) -> DockerNames {
-    // Docker lists the host name among the aliases only up to version 24.
-    let hostname = container.given_hostname().filter(|_| !connected.is_by_proxy());
-    let derived = container.derived_hostname();
-    let aliases = connected
-        .aliases(container.id())
-        .chain(hostname)
-        .filter(|alias| Some(*alias) != derived);
-    DockerNames {
-        own: container.name().to_owned(),
-        aliases: aliases.map(str::to_owned).collect(),
     }
 }
 

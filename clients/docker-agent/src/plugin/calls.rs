@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use api::{ContainerRequest, EndpointRequest, InterfaceNaming, JoinRequest, routes};
 use api_client::{Client, ClientError};
-use docker::create::{INTERFACE, INTERNAL_DNS};
+use docker::create::INTERFACE;
+use docker::memberships::open_ports;
 use docker::plugin::{
     Activated, Call, Capabilities, CreateEndpoint, Done, EndpointCreated, EndpointInfo, EndpointRef,
     Interface, InterfaceName, IpamCapabilities, Join, Joined, RequestedEndpoint, Route, parse_request,
@@ -16,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::complete_join::{MovedInterface, complete};
-use super::ipv6::{LatestAddresses, check_pair, prefix_among};
+use super::ipv6::{LatestAddresses, check_pair, own_ipv6, prefix_among};
 use super::multicast::move_multicast_route;
 use super::networks::NewNetworks;
 use super::ownership::Guesses;
@@ -25,7 +26,7 @@ use super::{ipam_error, network_error, reply};
 use crate::addresses::specs;
 use crate::body::{Body, error_line};
 use crate::dockerd::Dockerd;
-use crate::endpoint_cache::{Endpoint, EndpointCache};
+use crate::endpoint_cache::{Endpoint, EndpointCache, NetworkTraits};
 use crate::events::DockerWatcher;
 use crate::failed_starts::Phase;
 use crate::images::Images;
@@ -33,6 +34,7 @@ use crate::labels::Joiner;
 use crate::last_addresses::{Deferred, LastAddress, exactly};
 use crate::owners::LiveEndpoint;
 use crate::removals::Removal;
+use crate::start_plan::{self, StartPlan};
 use crate::weaved::{is_temporary, user_message};
 
 /// Options of the driver
@@ -216,6 +218,9 @@ impl Driver {
         check_pair(&call.interface)?;
         let mut wanted = RequestedEndpoint::from(&call);
         let is_guessed = self.choose_owner(&call, &mut wanted).await?;
+        // weaved derives the addresses of its own prefix by itself.
+        let with_ipv6 = own_ipv6(&call.interface).map(|ipv6| format!("{} {ipv6}", wanted.addresses));
+        wanted.addresses = with_ipv6.unwrap_or(wanted.addresses);
         let addresses = specs(&wanted.addresses).map_err(|source| CallError::Addresses {
             text: wanted.addresses.clone(),
             source,
@@ -258,26 +263,18 @@ impl Driver {
             .and_then(|address| Some(prefix_among(&created.addresses, address.ip())?.network(address)));
         let derived = derived.map(|address| address.to_string()).unwrap_or_default();
         let address = address.map(|address| address.to_string()).unwrap_or_default();
-        let network = self.cache.network(&call.network_id);
-        // In Weave Net, the options of the proxy did not apply to the driver.
-        let is_of_old_driver = self.settings.as_weave_net && !wanted.by_proxy;
+        let plan = StartPlan::of(&call, &self.cache.network(&call.network_id), self.settings);
         let endpoint = Endpoint {
-            dns_server: wanted
-                .dns_server
-                .or_else(|| network.is_internal.then_some(INTERNAL_DNS)),
-            naming: match (wanted.renames_interface, is_of_old_driver) {
-                (true, _) => InterfaceNaming::Primary,
-                // Docker could not give the name to an interface that joins later.
-                (false, true) => InterfaceNaming::Unchanged,
-                (false, false) => InterfaceNaming::Alternative,
-            },
+            dns_server: plan.dns_server,
+            naming: plan.naming,
+            own_name: plan.own_name,
             container: request.container,
             address: v4.map(|address| address.ip()),
             interface: Some(created.interface.to_string()),
             by_proxy: wanted.by_proxy,
             narrowed: narrowed.map(|narrowed| narrowed.routes),
             early_names: None,
-            multicast: (self.settings.multicast || is_of_old_driver) && network.has_multicast,
+            multicast: plan.multicast,
         };
         self.cache.insert(&call.endpoint_id, endpoint);
         // Docker accepts only addresses that its request left open.
@@ -361,6 +358,23 @@ impl Driver {
         let Some(interface) = endpoint.interface.clone() else {
             return Err(CallError::Unknown(call.endpoint_id));
         };
+        let network = self.cache.network(&call.network_id);
+        self.refuse_open_ports(&joiner, &network).await?;
+        let serves_names = self
+            .names
+            .as_ref()
+            .is_some_and(|watcher| watcher.policies.serves_names());
+        let mut options = start_plan::options(&endpoint.container, &call.sandbox_key, &network, serves_names);
+        options.interface.clone_from(&endpoint.own_name);
+        match self
+            .weaved
+            .call_with(&routes::SET_ENDPOINT_OPTIONS, &options)
+            .await
+        {
+            // A weaved of an earlier release lacks the route.
+            Err(error) if !error.is_not_found() => return Err(error.into()),
+            Ok(_) | Err(_) => {}
+        }
         let labels = async {
             if !endpoint.by_proxy {
                 let key = &endpoint.container;
@@ -385,6 +399,7 @@ impl Driver {
             hosts: hosts.zip(endpoint.address),
             endpoint: call.endpoint_id,
             is_narrowed: endpoint.narrowed.is_some(),
+            options,
             request: JoinRequest {
                 container: endpoint.container,
                 netns: call.sandbox_key,
@@ -408,11 +423,33 @@ impl Driver {
         Ok(reply(&Joined {
             interface_name: InterfaceName {
                 src_name: interface,
-                dst_prefix: INTERFACE.to_owned(),
+                dst_prefix: network.interface_prefix.unwrap_or_else(|| INTERFACE.to_owned()),
             },
             static_routes,
             disable_gateway_service: endpoint.by_proxy,
         }))
+    }
+
+    /// Refuses ports that Docker would publish on all addresses, although the network names one
+    async fn refuse_open_ports(&self, joiner: &Joiner, network: &NetworkTraits) -> Result<(), CallError> {
+        if start_plan::missed_binding(&joiner.call, network, None).is_none() {
+            return Ok(());
+        }
+        let joining = tokio::time::timeout(crate::labels::TIMEOUT, joiner.names(&self.docker))
+            .await
+            .ok()
+            .flatten();
+        let container = joining.and_then(|joining| self.cache.inspection(&joining.container));
+        let all = self.cache.network_list.all();
+        let known = container.as_ref().map(|container| container.memberships(&all));
+        let name = joining.map_or_else(
+            || api::short_id(&joiner.call.network_id),
+            |joining| &joining.network,
+        );
+        match start_plan::missed_binding(&joiner.call, network, known.as_ref()) {
+            Some(address) => Err(CallError::Refused(open_ports(name, address))),
+            None => Ok(()),
+        }
     }
 
     /// Returns the work that gives a container its names; the event of its connection makes up for a failure

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use api::{JoinRequest, routes};
+use api::{EndpointOptions, JoinRequest, routes};
 use api_client::Client;
 use hyper::Method;
 use model::ContainerId;
@@ -20,6 +20,9 @@ use crate::weaved::user_message;
 /// Time limit, after which Docker must have failed without a call to the driver
 const DEADLINE: Duration = Duration::from_secs(600);
 
+/// Time for Docker to add the way out; the event of the connection makes up for a later one
+const GATEWAY_WAIT: Duration = Duration::from_millis(500);
+
 /// An interface that Docker moves into a container
 #[derive(Debug)]
 pub(super) struct MovedInterface {
@@ -29,6 +32,8 @@ pub(super) struct MovedInterface {
     pub(super) is_narrowed: bool,
     /// The request to weaved, whose network namespace may not exist yet
     pub(super) request: JoinRequest,
+    /// The options that weaved has got for it
+    pub(super) options: EndpointOptions,
     /// Path of the container's `/etc/hosts`, and the address to move to its first line
     pub(super) hosts: Option<(PathBuf, IpAddr)>,
 }
@@ -83,6 +88,7 @@ async fn join_network(
         endpoint,
         request,
         is_narrowed,
+        options,
         ..
     } = interface;
     let started = Instant::now();
@@ -111,11 +117,28 @@ async fn join_network(
     })
     .await;
     match done {
-        Ok(true) => log::info!("{} joined the network", request.container),
+        Ok(true) => {
+            log::info!("{} joined the network", request.container);
+            limit_gateway_mtu(weaved, &options).await;
+        }
         Ok(false) => log::debug!("{} ended before it joined the network", request.container),
         Err(_elapsed) => {
             let container = &request.container;
             log::warn!("network setup of {container} failed: {reason}");
         }
+    }
+}
+
+/// Has weaved set the MTU of the way out, which Docker adds after this interface, or not at all
+async fn limit_gateway_mtu(weaved: &Client, options: &EndpointOptions) {
+    let started = Instant::now();
+    while options.gateway_mtu.is_some()
+        && started.elapsed() < GATEWAY_WAIT
+        && matches!(
+            weaved.call_with(&routes::SET_ENDPOINT_OPTIONS, options).await,
+            Ok(false)
+        )
+    {
+        sleep(poll_interval(started.elapsed())).await;
     }
 }

@@ -35,10 +35,9 @@ impl Driver {
     /// Allocates an address
     pub(super) async fn request_address(&self, body: &[u8]) -> Result<Response<Body>, CallError> {
         let call: AddressRequest = parse_request(body)?;
-        if let Some(subnet) = super::ipv6::origin_of(&call.pool_id) {
-            let address = self.ipv6_address(&call, subnet).await?.to_string();
+        if let Some(address) = self.ipv6_address(&call).await? {
             return Ok(reply(&AddressAnswer {
-                address,
+                address: address.to_string(),
                 ..AddressAnswer::default()
             }));
         }

@@ -115,7 +115,7 @@ impl Driver {
             return Ok(reply(&self.ipv6_pool(&call).await?));
         }
         let mut pool = Pool::of(&call, Ipv4Network::from(Ipv4Addr::UNSPECIFIED))?;
-        let is_open = call.pool.is_empty();
+        let is_open = call.is_for_any();
         // A network may have several subnets, which come one at a time: those that are given are checked later.
         let name = call.options.get(NAME_OPTION);
         if is_open {
@@ -218,6 +218,8 @@ impl Driver {
             mtu: spec.mtu,
             has_multicast: multicast(&call.options),
             is_internal: call.is_internal(),
+            interface_prefix: call.interface_prefix().map(str::to_owned),
+            enforced_binding: call.binding(),
         };
         self.cache.set_network(&call.network_id, network);
         let mut state = self.new_networks.lock();

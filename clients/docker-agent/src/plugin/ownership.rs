@@ -14,7 +14,7 @@ use super::calls::{CallError, Driver};
 use crate::endpoint_cache::Endpoint;
 use crate::labels::{self, Joiner, TIMEOUT};
 use crate::last_addresses::Deferred;
-use crate::owners::{LiveEndpoint, Owner};
+use crate::owners::{Confirmation, LiveEndpoint, Owner};
 
 /// The endpoints whose container is only a guess, by their ids in Docker
 #[derive(Debug, Default)]
@@ -64,20 +64,17 @@ impl Driver {
             return Ok(false);
         }
         let can_ask = self.cache.last_addresses.is_docker_ready();
-        let (key, needs_confirmation) = match self.cache.owners.guess(&wanted.key, &self.cache.records) {
-            Owner::Announced(id) => (id, false),
-            Owner::Only(id) => (id, can_ask),
+        let owner = self.cache.owners.guess(&wanted.key, &self.cache.records);
+        let needs_confirmation = owner.needs_confirmation(can_ask);
+        let key = match owner {
+            Owner::Announced(id) | Owner::Only(id) => id,
             Owner::Unclear(_) if !can_ask && !crate::last_addresses::answers(&self.docker).await => {
                 return Err(Deferred.into());
             }
-            Owner::Unclear(candidates) => {
-                // A wrong guess would give the address of one container to another.
-                let starting = crate::last_addresses::only_starting(&self.docker, &candidates).await;
-                (
-                    starting.unwrap_or_else(|| container_key(&serde_json::Map::new(), &call.endpoint_id, "")),
-                    true,
-                )
-            }
+            // A wrong guess would give the address of one container to another.
+            Owner::Unclear(candidates) => crate::last_addresses::only_starting(&self.docker, &candidates)
+                .await
+                .unwrap_or_else(|| container_key(&serde_json::Map::new(), &call.endpoint_id, "")),
         };
         // The name in the options is that of the original; a copy's own one follows when Docker has confirmed it.
         if needs_confirmation && key != wanted.key {
@@ -132,27 +129,20 @@ impl Driver {
         let Some(guess) = self.guesses.lock().get(&call.endpoint_id).cloned() else {
             return Ok(());
         };
-        let unclear = || {
-            CallError::Temporary(
-                "another container has the same driver options; start this one again".to_owned(),
-            )
-        };
-        match tokio::time::timeout(TIMEOUT, labels::of_joining(&self.docker, joiner))
-            .await
-            .ok()
-            .flatten()
-        {
-            Some((name, container)) if container.id != guess.key.as_str() || guess.lacks_name => {
-                let owner = container.id.parse()?;
-                // A start beside this one has guessed this container, and gives the id back at its own join.
-                if owner != guess.key && self.guesses.lock().values().any(|other| other.key == owner) {
-                    return Err(unclear());
-                }
-                self.transfer(call, guess, owner, &name).await?;
+        let joining = tokio::time::timeout(TIMEOUT, labels::of_joining(&self.docker, joiner)).await;
+        let (name, container) = joining.ok().flatten().unzip();
+        let owner = container.map(|container| container.id);
+        let is_guessed = |id: &str| self.guesses.lock().values().any(|other| other.key.as_str() == id);
+        match Confirmation::of(guess.key.as_str(), guess.lacks_name, owner.as_deref(), is_guessed) {
+            Confirmation::Keep => {}
+            Confirmation::Transfer(owner) => {
+                self.transfer(call, guess, owner.parse()?, &name.unwrap_or_default())
+                    .await?
             }
-            None if api::is_driver_id(guess.key.as_str()) || guess.lacks_name => return Err(unclear()),
-            // A Docker that is too busy to answer must not fail the restart of an ordinary container.
-            Some(_) | None => {}
+            Confirmation::Retry => {
+                let text = "another container has the same driver options; start this one again";
+                return Err(CallError::Temporary(text.to_owned()));
+            }
         }
         self.guesses.lock().remove(&call.endpoint_id);
         Ok(())

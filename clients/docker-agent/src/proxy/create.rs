@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use docker::create::{Connect, Copied, OnOwnNetworks, Rewrite};
+use docker::memberships::{self, Memberships};
 use hyper::body::{Bytes, Incoming};
 use hyper::{Method, Request, Response, StatusCode};
 use serde::Deserialize;
@@ -11,7 +12,9 @@ use serde::Deserialize;
 use super::exchange::Exchange;
 use super::shared::Shared;
 use crate::addresses::specs;
-use crate::body::{Body, ReadError, error_line, failure, full, read_all, set_content_length};
+use crate::body::{
+    Body, ReadError, error_line, failure, full, read_all, set_content_length, with_changed_object,
+};
 use crate::container::Container;
 use crate::dockerd::DockerError;
 
@@ -41,11 +44,10 @@ pub(super) async fn answer(
         Ok(rewrite) => rewrite,
         Err(refusal) => return Ok(failure(refusal.status(), &error_line(&refusal))),
     };
+    let mut warnings = Vec::new();
     let (body, connect) = match rewrite {
         Rewrite::Unchanged => (
-            with_name_servers(shared, head.uri.path(), &body)
-                .await
-                .unwrap_or(body),
+            on_own_networks(shared, head.uri.path(), body, &mut warnings).await,
             None,
         ),
         Rewrite::Joined { body, mut connect } => {
@@ -58,8 +60,19 @@ pub(super) async fn answer(
     };
     set_content_length(&mut head.headers, body.len());
     let response = exchange.forward(Request::from_parts(head, full(body))).await?;
-    let Some(connect) = connect.filter(|_| response.status() == StatusCode::CREATED) else {
+    if response.status() != StatusCode::CREATED || (connect.is_none() && warnings.is_empty()) {
         return Ok(exchange.streamed(response));
+    }
+    let Some(connect) = connect else {
+        // Clients print the warnings about a container, but not those about a network.
+        return Ok(with_changed_object(response, |created| {
+            let of_docker = created
+                .remove("Warnings")
+                .and_then(|list| serde_json::from_value::<Vec<String>>(list).ok());
+            warnings.extend(of_docker.unwrap_or_default());
+            created.insert("Warnings".to_owned(), warnings.into());
+        })
+        .await);
     };
     let (mut head, body) = response.into_parts();
     let shared = Arc::clone(shared);
@@ -89,27 +102,39 @@ pub(super) async fn answer(
     }
 }
 
-/// Returns the request with name servers, if its client has chosen a network of this driver and no servers
-async fn with_name_servers(shared: &Shared, path: &str, body: &[u8]) -> Option<Bytes> {
-    let request = OnOwnNetworks::parse(body, docker::request::creates_on_one_network(path))?;
+/// Returns the request with the effects of the networks that its client has chosen, and adds their warnings
+async fn on_own_networks(shared: &Shared, path: &str, mut body: Bytes, warnings: &mut Vec<String>) -> Bytes {
     let list = &shared.cache.network_list;
-    let networks = match list
-        .last()
-        .filter(|networks| networks.iter().any(|network| request.joins(network)))
-    {
-        Some(networks) => networks,
-        // The event of a network that was created without the proxy may be on its way.
-        None => list.read(&shared.docker).await.ok()?,
-    };
-    let joined = Vec::from_iter(networks.iter().filter(|network| request.joins(network)));
-    if joined.is_empty() {
-        return None;
+    let connections = memberships::requested(&body).unwrap_or_default();
+    if connections.is_empty() {
+        return body;
     }
-    shared
-        .policies
-        .with_name_servers(request, &joined)
-        .await
-        .map(Bytes::from)
+    // The event of a network that was created without the proxy may be on its way.
+    if Memberships::new(&connections, &list.all()).networks().count() < connections.len() {
+        let _docker_refuses_too = list.read(&shared.docker).await;
+    }
+    let all = list.all();
+    let joined = Memberships::new(&connections, &all);
+    for network in joined.networks().filter(|network| network.is_ours()) {
+        let of_network = network.warnings(&all).into_iter();
+        warnings.extend(of_network.map(|warning| format!("network {}: {warning}", network.name())));
+    }
+    warnings.extend(joined.warnings());
+    if let Some((_network, address)) = joined.binding() {
+        body = memberships::with_binding(&body, address).map_or(body, Bytes::from);
+    }
+    let Some(request) = OnOwnNetworks::parse(&body, docker::request::creates_on_one_network(path)) else {
+        return body;
+    };
+    let ours = Vec::from_iter(
+        all.iter()
+            .filter(|network| network.is_ours() && request.joins(network)),
+    );
+    if ours.is_empty() {
+        return body;
+    }
+    let with_servers = shared.policies.with_name_servers(request, &ours).await;
+    with_servers.map_or(body, Bytes::from)
 }
 
 /// Replaces the names of networks among the requested addresses with their subnets, and checks all of them

@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 
 use super::exchange::Exchange;
 use super::shared::Shared;
-use crate::body::{Body, error_line, failure, full, read_all, set_content_length};
+use crate::body::{Body, error_line, failure, full, read_all, set_content_length, with_changed_object};
 use crate::dockerd::DockerError;
 use crate::network::DRIVER;
 use crate::weaved::{is_temporary, user_message};
@@ -63,16 +63,11 @@ pub(super) async fn answer(
     if warnings.is_empty() || response.status() != StatusCode::CREATED {
         return Ok(exchange.streamed(response));
     }
-    Ok(with_warnings(response, warnings).await)
+    Ok(with_changed_object(response, |created| add_warnings(created, warnings)).await)
 }
 
 /// Adds warnings to Docker's response, and logs them, since most clients do not show them
-async fn with_warnings(response: Response<Incoming>, mut warnings: Vec<String>) -> Response<Body> {
-    let (mut head, body) = response.into_parts();
-    let mut created: Map<String, Value> = match read_all(body, LIMIT).await {
-        Ok(body) => serde_json::from_slice(&body).unwrap_or_default(),
-        Err(error) => return failure(StatusCode::BAD_GATEWAY, &error_line(&error)),
-    };
+fn add_warnings(created: &mut Map<String, Value>, mut warnings: Vec<String>) {
     let field = |name| {
         created
             .get(name)
@@ -87,9 +82,6 @@ async fn with_warnings(response: Response<Incoming>, mut warnings: Vec<String>) 
     }
     warnings.extend(field("Warning").map(str::to_owned));
     created.insert("Warning".to_owned(), warnings.join("\n").into());
-    let body = Value::from(created).to_string();
-    set_content_length(&mut head.headers, body.len());
-    Response::from_parts(head, full(body))
 }
 
 fn status_of(error: &ClientError) -> StatusCode {

@@ -15,6 +15,7 @@
 //! | anything else | reply of an upstream server |
 
 mod docker_names;
+pub mod docker_resolver;
 mod order;
 mod query;
 mod reply;
@@ -96,6 +97,30 @@ impl Authority {
         self.answer_for(Client::Container, (query, transport), subnets, zone, rng)
     }
 
+    /// Same as [`Self::answer_container`] in front of Docker's resolver, which gets all that the zone lacks
+    pub fn answer_before_docker(
+        &self,
+        query: &[u8],
+        transport: Transport,
+        subnets: &[Ipv4Network],
+        zone: &Zone,
+        rng: &mut impl Rng,
+    ) -> Answer {
+        self.answer_for(Client::BeforeDocker, (query, transport), Some(subnets), zone, rng)
+    }
+
+    /// Same as [`Self::answer_before_docker`], with the domain appended to the name, as by a search list
+    pub fn answer_after_docker(
+        &self,
+        query: &[u8],
+        transport: Transport,
+        subnets: &[Ipv4Network],
+        zone: &Zone,
+        rng: &mut impl Rng,
+    ) -> Answer {
+        self.answer_for(Client::AfterDocker, (query, transport), Some(subnets), zone, rng)
+    }
+
     fn answer_for(
         &self,
         client: Client,
@@ -104,7 +129,9 @@ impl Authority {
         zone: &Zone,
         rng: &mut impl Rng,
     ) -> Answer {
+        let has_docker = matches!(client, Client::BeforeDocker | Client::AfterDocker);
         let question = match Question::read(query) {
+            Parsed::Question(question) if client == Client::AfterDocker => question.relative(),
             Parsed::Question(question) => question,
             Parsed::Nothing => return Answer::Drop,
             Parsed::Unanswerable(code) => return Answer::Reply(reply::refusal(query, code)),
@@ -116,12 +143,17 @@ impl Authority {
         if !matches!(question.class, DNSClass::IN | DNSClass::ANY)
             || matches!(question.kind, RecordType::AXFR | RecordType::IXFR)
         {
-            return Answer::Reply(reply.finish(ResponseCode::Refused));
+            return match has_docker {
+                true => Answer::Forward,
+                false => Answer::Reply(reply.finish(ResponseCode::Refused)),
+            };
         }
         let mut decision = self.decide(&question, zone);
         let narrowed = match client {
             Client::Host => Narrowed::Unchanged,
-            Client::Container => self.narrow(&question, &decision, subnets, zone),
+            Client::Container | Client::BeforeDocker | Client::AfterDocker => {
+                self.narrow(&question, &decision, subnets, zone)
+            }
         };
         let mut meant = None;
         match &narrowed {
@@ -144,6 +176,10 @@ impl Authority {
         }
         let (code, authority) = match decision {
             Decision::Forward => return Answer::Forward,
+            // A short name that the zone lacks may be that of a container on another network, or of the site.
+            Decision::Found(Data::Nothing, None) | Decision::NoName(None) if has_docker => {
+                return Answer::Forward;
+            }
             Decision::Found(data, authority) => {
                 let matches_type = |kind| question.kind == kind || question.kind == RecordType::ANY;
                 match data {
@@ -226,7 +262,7 @@ impl Authority {
             Some((_, Found::Nothing)) => return Decision::NoName(authority),
             None => {}
         }
-        if question.is_single() {
+        if question.is_relative {
             return match zone.find(&whole_name(question, domain)) {
                 Found::Addresses(addresses) => Decision::Found(Data::Addresses(addresses), None),
                 Found::Below => Decision::Found(Data::Nothing, None),
@@ -291,10 +327,12 @@ enum Decision<'a> {
     NoName(Option<usize>),
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum Client {
     Host,
     Container,
+    BeforeDocker,
+    AfterDocker,
 }
 
 /// The difference between the answer to a container and that to the host; `usize` is as in [`Decision`]
@@ -323,12 +361,27 @@ fn add_ipv6(
     zone: &Zone,
     rng: &mut impl Rng,
 ) -> Option<()> {
-    if let Some(prefix) = zone.ipv6_prefix() {
-        let addresses = zone.with_ipv6(name, addresses);
-        let subnets = if addresses.len() > 1 { subnets? } else { &[] };
-        let drawn = order::draw(&addresses, subnets, reply.ipv6_room(), rng);
-        reply.ipv6_addresses(prefix, &drawn, addresses.len());
+    // An address in the IPv6 subnet of a network takes the place of the derived one.
+    let of_networks = &zone.hints().ipv6_addresses;
+    let (mut holders, others): (Vec<_>, Vec<_>) = addresses
+        .iter()
+        .partition(|(address, _entries)| of_networks.contains_key(address));
+    let prefix = zone.ipv6_prefix();
+    if prefix.is_some() {
+        holders.extend(zone.with_ipv6(name, &others));
     }
+    let subnets = if holders.len() > 1 { subnets? } else { &[] };
+    let drawn = order::draw(&holders, subnets, reply.ipv6_room(), rng);
+    let ipv6_of = |ipv4: Ipv4Addr| {
+        of_networks
+            .get(&ipv4)
+            .copied()
+            .or_else(|| Some(prefix?.address(ipv4)))
+    };
+    reply.ipv6_addresses(
+        &Vec::from_iter(drawn.into_iter().filter_map(ipv6_of)),
+        holders.len(),
+    );
     Some(())
 }
 
@@ -350,10 +403,10 @@ fn decide_ipv6_reverse<'a>(name: &str, zone: &'a Zone) -> Decision<'a> {
     }
 }
 
-/// Returns the queried name, with the domain if it is a single label
+/// Returns the queried name, with the domain if it is relative
 fn whole_name<'a>(question: &'a Question, domain: &Domain) -> Cow<'a, str> {
     let name = question.key.as_str();
-    match question.is_single() {
+    match question.is_relative {
         true => format!("{name}.{}", domain.as_str().to_ascii_lowercase()).into(),
         false => name.into(),
     }

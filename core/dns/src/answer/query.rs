@@ -26,6 +26,8 @@ pub(super) struct Question {
     pub(super) name: Vec<u8>,
     /// Lookup key: lower case, with '?' for bytes that no host name has
     pub(super) key: String,
+    /// The name stands for one in the domain, as a single label does
+    pub(super) is_relative: bool,
     pub(super) kind: RecordType,
     pub(super) class: DNSClass,
     pub(super) edns: Option<Edns>,
@@ -80,6 +82,7 @@ impl Question {
             recursion_desired: message.metadata.recursion_desired,
             checking_disabled: message.metadata.checking_disabled,
             name,
+            is_relative: !key.is_empty() && !key.contains('.'),
             key,
             kind: query.query_type,
             class: query.query_class,
@@ -91,9 +94,12 @@ impl Question {
         })
     }
 
-    /// Returns true if the name is a single label
-    pub(super) fn is_single(&self) -> bool {
-        !self.key.is_empty() && !self.key.contains('.')
+    /// Returns the same question about a name in the domain
+    pub(super) fn relative(self) -> Self {
+        Self {
+            is_relative: !self.key.is_empty(),
+            ..self
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 //! The owner of every record is the queried name or a suffix of it, so it is a pointer into the question (RFC 1035,
 //! 4.1.4), and an address record takes 16 bytes.
 
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, Ipv6Addr};
 
 use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::RecordType;
@@ -11,7 +11,7 @@ use hickory_proto::rr::RecordType;
 use super::Transport;
 use super::query::{HEADER_BYTES, Question, has_opt};
 use crate::zone::Zone;
-use model::{HostName, Ipv6Prefix};
+use model::HostName;
 
 /// Longest datagram for a client without EDNS (RFC 1035, 4.2.1)
 const UDP_BYTES: usize = 512;
@@ -97,12 +97,12 @@ impl<'a> Reply<'a> {
         self.limit.saturating_sub(self.bytes.len()) / IPV6_ADDRESS_BYTES
     }
 
-    /// Like [`Self::addresses`], for those that are derived from these
-    pub(super) fn ipv6_addresses(&mut self, prefix: Ipv6Prefix, addresses: &[Ipv4Addr], all: usize) {
+    /// Like [`Self::addresses`], for IPv6
+    pub(super) fn ipv6_addresses(&mut self, addresses: &[Ipv6Addr], all: usize) {
         self.truncated = all > addresses.len();
         for address in addresses {
             self.record(Section::Answer, 0, RecordType::AAAA, |bytes| {
-                bytes.extend_from_slice(&prefix.address(*address).octets())
+                bytes.extend_from_slice(&address.octets())
             });
         }
     }

@@ -1,7 +1,7 @@
 //! The name servers of a container that its client has put on networks of this driver, as Compose does.
 //!
-//! The container asks Docker's resolver, which answers for the containers of its host, and forwards other names to
-//! the servers that are set here.
+//! Usually such a container keeps Docker's servers, and weaved answers in front of Docker's resolver. The servers are
+//! set here if an administrator has chosen others, or if weaved or the kernel cannot do that.
 
 use serde::de::IgnoredAny;
 

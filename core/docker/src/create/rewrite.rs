@@ -120,6 +120,9 @@ impl Creation {
 
     /// Sets the container's DNS servers, unless it has its own; returns the one that weaved has to provide
     fn set_servers(&mut self, dns: &Dns, policy: &Policy) -> Option<Ipv4Addr> {
+        if policy.keeps_servers && self.mode == Mode::Bridge && self.is_unset("Dns") {
+            return None;
+        }
         let mut servers = vec![dns.server];
         // Without a route, the first one fails at once; it serves if the container gets another network.
         if self.mode == Mode::None && !policy.has_other_server {

@@ -48,6 +48,14 @@ pub struct PoolRequest {
     pub v6: bool,
 }
 
+impl PoolRequest {
+    /// Returns true if it leaves the choice to the driver, as a client of Docker 29 does with `0.0.0.0/24`
+    pub fn is_for_any(&self) -> bool {
+        let subnet = self.pool.parse::<ipnetwork::IpNetwork>();
+        self.pool.is_empty() || subnet.is_ok_and(|subnet| subnet.ip().is_unspecified())
+    }
+}
+
 /// Subnet of a network
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
 #[serde(rename_all = "PascalCase")]

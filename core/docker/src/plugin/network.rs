@@ -77,16 +77,27 @@ impl CreateNetwork {
         self.options.get("com.docker.network.internal") == Some(&Value::Bool(true))
     }
 
+    /// Returns the address of the host for the published ports that name none, unless that is all of its addresses
+    pub fn binding(&self) -> Option<std::net::IpAddr> {
+        crate::bridge_options::binding(self.driver_options()?)
+    }
+
+    /// Returns the beginning of the names of its interfaces in containers, if it has one of its own
+    pub fn interface_prefix(&self) -> Option<&str> {
+        crate::bridge_options::interface_prefix(self.driver_options()?)
+    }
+
+    fn driver_options(&self) -> Option<&Map<String, Value>> {
+        self.options.get(crate::multicast::GENERIC)?.as_object()
+    }
+
     /// Returns the network without a name, which Docker does not tell, and a warning for each option without effect
     pub fn spec(&self) -> (api::NetworkSpec, Vec<String>) {
         let mut spec = api::NetworkSpec::default();
         // The subnet of a network without an IPAM driver is that of all addresses.
         spec.subnets
             .extend(self.subnets().filter(|subnet| subnet.prefix() > 0));
-        let options = self
-            .options
-            .get(crate::multicast::GENERIC)
-            .and_then(Value::as_object);
+        let options = self.driver_options();
         let warnings = options.map(|options| crate::network::apply_options(&mut spec, options));
         (spec, warnings.unwrap_or_default())
     }
@@ -182,6 +193,18 @@ pub struct Join {
     /// Options by name
     #[serde(deserialize_with = "or_empty")]
     pub options: Map<String, Value>,
+}
+
+impl Join {
+    /// Returns true if the container publishes a port without an address of the host
+    pub fn has_unbound_ports(&self) -> bool {
+        let ports = self
+            .options
+            .get("com.docker.network.portmap")
+            .and_then(Value::as_array);
+        let mut ports = ports.into_iter().flatten();
+        ports.any(|port| port["HostIP"].as_str().is_none_or(str::is_empty))
+    }
 }
 
 /// Interface and routes for a container

@@ -57,7 +57,7 @@ impl Pool {
             return Err(PoolError::Ipv6);
         }
         let subnet = match request.pool.as_str() {
-            "" => default,
+            _ if request.is_for_any() => default,
             text => network(text)?,
         };
         let part = match request.sub_pool.as_str() {

@@ -2,6 +2,7 @@
 
 use std::mem::discriminant;
 use std::net::Ipv4Addr;
+use std::path::PathBuf;
 
 use api::InterfaceRoute;
 use api::catalog::{self, Code};
@@ -31,6 +32,8 @@ pub enum Item {
     NameServers(Vec<NameServer>),
     /// The rules and tables that lead to advertised routes
     Routing(super::Routing),
+    /// The server in front of Docker's resolver, in the namespace that has this path in Docker
+    NetworkNames(PathBuf),
 }
 
 /// A device in a namespace
@@ -88,9 +91,11 @@ impl Item {
     /// Returns true if writing this item leaves nothing of the other one to remove
     pub fn replaces(&self, other: &Self) -> bool {
         match self {
-            Self::Fences(_) | Self::Policies(_) | Self::NameServers(_) | Self::Routing(_) => {
-                discriminant(self) == discriminant(other)
-            }
+            Self::Fences(_)
+            | Self::Policies(_)
+            | Self::NameServers(_)
+            | Self::Routing(_)
+            | Self::NetworkNames(_) => discriminant(self) == discriminant(other),
             Self::Address(..) | Self::Route(..) | Self::Ipv6Multicast(_) | Self::OwnArpOnly(_) => {
                 self == other
             }
@@ -103,7 +108,11 @@ impl Item {
             Self::Address(..) => Change::AddressRemoved,
             Self::Route(..) | Self::Ipv6Multicast(_) => Change::RouteDeleted,
             Self::OwnArpOnly(_) => Change::Sysctl,
-            Self::Fences(_) | Self::Policies(_) | Self::NameServers(_) | Self::Routing(_) => Change::Rules,
+            Self::Fences(_)
+            | Self::Policies(_)
+            | Self::NameServers(_)
+            | Self::Routing(_)
+            | Self::NetworkNames(_) => Change::Rules,
         };
         !owner::stays(change, Usage::default())
     }
@@ -117,7 +126,7 @@ impl Item {
             Self::Fences(_) => catalog::NETWORK_RULES,
             Self::Routing(_) => catalog::INTERFACE_SETTING,
             Self::Policies(_) => catalog::POLICY_IN_CONTAINER,
-            Self::NameServers(_) => catalog::DNS_IN_CONTAINER,
+            Self::NameServers(_) | Self::NetworkNames(_) => catalog::DNS_IN_CONTAINER,
         }
     }
 }
@@ -133,6 +142,7 @@ impl std::fmt::Display for Item {
             Self::Fences(_) => f.write_str("the rules that keep other networks out"),
             Self::Policies(_) => f.write_str("the rules of policies for its other interfaces"),
             Self::NameServers(_) => f.write_str("the rules that lead to its name server"),
+            Self::NetworkNames(_) => f.write_str("the rules by which it resolves the names of other hosts"),
         }
     }
 }

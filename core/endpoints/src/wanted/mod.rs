@@ -84,8 +84,15 @@ impl View {
         items.extend(self.fences(interfaces).map(Item::Fences));
         items.extend(self.policy_rules(interfaces).map(Item::Policies));
         items.extend(self.name_servers(interfaces).map(Item::NameServers));
+        items.extend(interfaces.iter().find_map(|record| self.network_names(record)));
         items.extend(self.routing(interfaces).map(Item::Routing));
         items
+    }
+
+    /// Returns the item that gives the names of the network to the container of an interface, if that needs one
+    pub fn network_names(&self, record: &Record) -> Option<Item> {
+        let sandbox = record.docker_sandbox.clone().filter(|_sandbox| self.serves_dns)?;
+        Some(Item::NetworkNames(sandbox))
     }
 
     /// Returns the items of the host, whose device on the network has this name

@@ -1,7 +1,9 @@
 //! Tables inside containers.
 
+use netlink::RequestError;
 use netlink::netfilter::NftOwner;
 use netlink::netfilter::nftables::TableFlags;
+use nix::errno::Errno;
 
 use super::place::{Family, Place};
 use super::rule::Ip;
@@ -39,6 +41,24 @@ impl GuestTables {
     }
 }
 
+/// A table that ends when it is dropped, or with this process; before Linux 5.13, only [`Self::remove`] ends it
+///
+/// It keeps its network namespace alive. Dropping it blocks for a grace period of RCU.
+#[derive(Debug)]
+pub struct HeldTable {
+    socket: NftOwner,
+    place: Place,
+}
+
+impl HeldTable {
+    /// Removes the table, from any thread; blocks
+    pub fn remove(&self) -> Result<(), TableError> {
+        let mut batch = self.place.batch();
+        self.place.encoder(&mut batch).remove_table();
+        Ok(self.socket.run(&batch)?)
+    }
+}
+
 /// A table in the calling thread's network namespace; its methods block
 #[derive(Debug)]
 pub(crate) struct GuestTable(Place);
@@ -71,6 +91,26 @@ impl GuestTable {
             None => return Ok(()),
         }
         Ok(NftOwner::open()?.run(&batch)?)
+    }
+
+    /// Writes it with a lock; `serial` tells it from an earlier one that is about to end
+    pub(crate) fn hold(self, serial: u16, table: &Table) -> Result<HeldTable, TableError> {
+        let socket = NftOwner::open()?;
+        // The name of a locked table ends with a space; see `Place::copy`.
+        let locked = Place::unlocked(self.0.family, &format!("{}-{serial} ", self.0.name));
+        let mut batch = locked.batch();
+        let mut encoder = locked.encoder(&mut batch);
+        encoder.add_table_with(TableFlags::Owner);
+        encoder.fill(table)?;
+        let place = match socket.run(&batch) {
+            Ok(()) => locked,
+            // The kernel has no locks.
+            Err(RequestError::Kernel(Errno::EOPNOTSUPP | Errno::EINVAL)) => {
+                self.set(Some(table)).map(|()| self.0)?
+            }
+            Err(error) => return Err(error.into()),
+        };
+        Ok(HeldTable { socket, place })
     }
 
     /// Returns a number that changes with its rules; none if it does not exist

@@ -34,7 +34,7 @@ pub(crate) use self::content::{Chain, ChainKind, Hook, Set, Table};
 pub(crate) use self::counter::Counter;
 pub use self::error::TableError;
 pub(crate) use self::guest::GuestTable;
-pub use self::guest::GuestTables;
+pub use self::guest::{GuestTables, HeldTable};
 use self::owner::Owner;
 pub(crate) use self::place::Purpose;
 use self::place::{Family, Place};

@@ -183,6 +183,8 @@ pub(crate) enum Statement {
     SetSource(IpAddr),
     /// Translates the destination
     Redirect(SocketAddr),
+    /// Replaces a port of a packet that is known to be UDP or TCP, without conntrack
+    SetPort(End, u16),
     /// Replaces the mark of the packet
     SetMark(u32),
     /// Keeps the packet out of the connection table

@@ -8,8 +8,9 @@ use lab::requirement::Kernel;
 use lab::topology::Lab;
 use lab::wait::wait_until;
 use lab::weave::Launch;
+use serde_json::json;
 
-use super::{address_on, two_hosts};
+use super::{address_on, operate, two_hosts};
 use crate::ipv6::{PATIENCE, resolve, wait_output};
 use crate::scenario::Scenario;
 
@@ -25,8 +26,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     let [near, far] = [docker1.proxied(), docker2.proxied()];
     far.sleeper("old", &[])?;
     let create = ["network", "create", "--driver=weave", "--ipv6"];
-    let refusal = near.run(&[&create[..], &["shop"]].concat())?.refused()?;
-    ensure!(refusal.contains("launch it with --ipv6-prefix"), "{refusal}");
+    own_subnets_work(&docker1, &docker2).context("without a prefix")?;
     for docker in [&docker1, &docker2] {
         docker.host().kill_weaved()?;
         docker.host().launch(&Launch::plain().flag(PREFIX_FLAG))?;
@@ -68,7 +68,9 @@ fn act(lab: &mut Lab) -> Result<()> {
         "Docker shows {shown}"
     );
     wait_ping(&far, "web", "db")?;
-    stays_apart(&docker1)?;
+    stays_apart(&docker1, ["plain", "db"])?;
+    wait_ping(&far, "client", "fixed").context("with a prefix")?;
+    policies_stay_closed(&docker1, &docker2).context("with a prefix")?;
 
     // The subnet of the project is inside that of the shared network.
     far.output(&["network", "connect", "shop", "old"])?;
@@ -98,8 +100,85 @@ fn wait_ping(client: &Client, from: &str, to: &str) -> Result<()> {
     .map(drop)
 }
 
-/// Fails if an echo passes in either direction between a project and the shared network
-fn stays_apart(docker: &Docker) -> Result<()> {
+/// Networks with IPv6 subnets of their own, of which one is too small for a whole IPv4 address
+fn own_subnets_work(docker1: &Docker, docker2: &Docker) -> Result<()> {
+    let [near, far] = [docker1.proxied(), docker2.proxied()];
+    for line in [
+        "--subnet=10.42.42.0/24 --subnet=fdcc:1::/64 vpn",
+        "--subnet=fdcc:2::/120 tiny",
+    ] {
+        for client in [&near, &far] {
+            client
+                .script(&format!("$docker network create --driver=weave --ipv6 {line}"))?
+                .ok()?;
+        }
+    }
+    near.sleeper("fixed", &["--net=vpn", "--ip6=fdcc:1::2a"])?;
+    far.sleeper("client", &["--net=vpn"])?;
+    near.sleeper("tiny1", &["--net=tiny"])?;
+    far.sleeper("tiny2", &["--net=tiny"])?;
+    for (from, to) in [("client", "fdcc:1::2a"), ("client", "fixed"), ("tiny2", "tiny1")] {
+        wait_ping(&far, from, to)?;
+    }
+    let refusal = far
+        .run(&["run", "--rm", "--net=vpn", "--ip6=fdcc:1::2a", IMAGE, "true"])?
+        .refused()?;
+    ensure!(refusal.contains("has fdcc:1::2a already"), "{refusal}");
+    stays_apart(docker1, ["fixed", "tiny1"])?;
+    policies_stay_closed(docker1, docker2)?;
+    follows_the_advice_for_a_way_out(docker1)
+}
+
+fn policies_stay_closed(docker1: &Docker, docker2: &Docker) -> Result<()> {
+    let policy = json!({
+        "apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": "closed"},
+        "spec": {"podSelector": {}, "policyTypes": ["Ingress"]},
+    });
+    operate(
+        docker1,
+        &format!("echo '{policy}' > closed.json; weavectl policy apply -f closed.json"),
+    )?
+    .ok()?;
+    let echoes = || {
+        docker1
+            .direct()
+            .exec("fixed", &["grep", "-w", "Icmp6InEchos", "/proc/net/snmp6"])
+    };
+    let before = echoes()?;
+    docker2
+        .direct()
+        .run(&["exec", "client", "ping", "-6", "-c1", "-W1", "fdcc:1::2a"])?;
+    ensure!(echoes()? == before, "an isolated container gets IPv6");
+    operate(docker1, "weavectl policy delete closed")?.ok()?;
+    wait_ping(&docker2.direct(), "client", "fdcc:1::2a")
+}
+
+fn follows_the_advice_for_a_way_out(docker: &Docker) -> Result<()> {
+    let client = docker.proxied();
+    let warning = client
+        .run(&["run", "--rm", "--net=vpn", IMAGE, "true"])?
+        .to_string();
+    let commands = warning
+        .split('`')
+        .nth(1)
+        .with_context(|| format!("no commands in {warning}"))?;
+    operate(
+        docker,
+        &format!("set -e; docker stop --time=0 fixed tiny1; {commands}; docker start fixed tiny1"),
+    )?
+    .ok()?;
+    let routes = client
+        .run(&["run", "--rm", "--net=vpn", IMAGE, "ip", "-6", "route"])?
+        .to_string();
+    ensure!(
+        routes.contains("default via fd00:d0c::1") && !routes.contains("WARNING"),
+        "{routes}"
+    );
+    Ok(())
+}
+
+/// Fails if an echo passes in either direction between containers of two networks
+fn stays_apart(docker: &Docker, [one, other]: [&str; 2]) -> Result<()> {
     let client = docker.direct();
     let inside = |container: &str, line: &str| {
         docker.sh(&format!(
@@ -107,7 +186,7 @@ fn stays_apart(docker: &Docker) -> Result<()> {
             client.pid(container)?
         ))
     };
-    for (from, to) in [("plain", "db"), ("db", "plain")] {
+    for (from, to) in [(one, other), (other, one)] {
         let echoes = || inside(to, "grep -w Icmp6InEchos /proc/net/snmp6");
         let before = echoes()?;
         let setting = inside(to, "cat /proc/sys/net/ipv6/conf/ethwe0/accept_ra")?;
@@ -140,7 +219,7 @@ fn follows_the_advice_for_a_subnet(client: &Client) -> Result<()> {
             "other",
         ])
     };
-    let refusal = create("fd11::/64")?.refused()?;
+    let refusal = create("fd00:77::/64")?.refused()?;
     let advice = refusal.split_whitespace().find(|word| word.ends_with("/118"));
     create(advice.with_context(|| format!("no subnet of a project in {refusal}"))?)?
         .ok()

@@ -29,7 +29,10 @@ fn act(lab: &mut Lab) -> Result<()> {
         ),
         ("--subnet 10.32.9.0/24 only-there", "has 10.32.8.0/24 on host1"),
         ("--internal only-there", "is not internal on host1"),
-        ("--ipv6 --subnet fd00::/64 six", "without --ipv6"),
+        (
+            "--ipv6 --subnet fd00::/112 six",
+            "overlaps fd00::/64 of the network only-there",
+        ),
     ] {
         let refused = create(&docker2, line)?.refused()?;
         ensure!(refused.contains(cause), "{line}: {refused}");
@@ -58,7 +61,11 @@ fn wait_listed(docker: &Docker, network: &str, state: &str) -> Result<()> {
 
 /// No container gets the gateway or an auxiliary address, inside the range and outside it
 fn options_hold(docker1: &Docker, docker2: &Docker) -> Result<()> {
-    create(docker1, "--subnet 10.32.8.0/24 only-there")?.ok()?;
+    create(
+        docker1,
+        "--subnet 10.32.8.0/24 --ipv6 --subnet fd00::/64 only-there",
+    )?
+    .ok()?;
     for (network, [a, b, c]) in [("low", [10, 32, 0]), ("far", [10, 3, 0])] {
         let start = format!("{a}.{b}.{c}");
         let line = format!(

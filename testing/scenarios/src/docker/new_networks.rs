@@ -1,5 +1,7 @@
 //! The check of a new network, its options, and a network that appears around older containers.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Result, ensure};
 use api::catalog;
 use lab::docker::{Docker, IMAGE};
@@ -16,7 +18,7 @@ use crate::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "docker-new-networks",
-    "a network that would do harm is refused, its MTU holds, and older containers in its subnet stay on theirs",
+    "a network that would do harm is refused, its options hold, and older containers in its subnet stay on theirs",
     act,
 ).on(Kernel::AnyInAll);
 
@@ -58,6 +60,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     docker2.proxied().network("beside", "192.168.76.0/22")?;
     checked_at_first_start(&docker1, &mut docker2)?;
     options_hold(&docker1, &mut docker2)?;
+    ports_stay_on_loopback(&docker2)?;
     outsider_stays_on_its_network(&docker1, &docker2)
 }
 
@@ -101,11 +104,24 @@ fn options_hold(docker1: &Docker, docker2: &mut Docker) -> Result<()> {
     docker2.start_both()?;
     wait_running(docker2, &["small"])?;
     for (docker, name) in [(docker1, "far"), (&*docker2, "small")] {
-        let mtu = docker
-            .direct()
-            .exec(name, &["cat", "/sys/class/net/ethwe0/mtu"])?;
-        ensure!(mtu.trim() == "1300", "{name} has the MTU {mtu}");
+        wait_until(
+            &format!("both interfaces of {name} have the MTU"),
+            PATIENCE,
+            || {
+                let mtus = docker
+                    .direct()
+                    .exec(name, &["sh", "-c", "cat /sys/class/net/eth*/mtu"])?;
+                Ok(mtus.split_whitespace().eq(["1300", "1300"]))
+            },
+        )?;
+        let of_bridge = docker.sh("ip link show docker_gwbridge")?;
+        ensure!(of_bridge.contains("mtu 1500"), "{of_bridge}");
     }
+    let run = docker1
+        .proxied()
+        .run(&["run", "--rm", "--net=narrow", IMAGE, "true"])?;
+    ensure!(run.to_string().contains("\"unknown\" is ignored"), "{run}");
+    has_code(docker2.host(), catalog::SETTING_IGNORED, "\"unknown\" is ignored")?;
     docker2
         .direct()
         .exec("small", &["ping", "-c1", "-W30", "-s3000", "far"])?;
@@ -114,6 +130,45 @@ fn options_hold(docker1: &Docker, docker2: &mut Docker) -> Result<()> {
         .host()
         .ctl(&["run", "net:narrow", "--rm", IMAGE, "ping", "-c1", "-W30", "small"])?;
     docker2.direct().ping("small", exposed.trim())
+}
+
+fn ports_stay_on_loopback(docker: &Docker) -> Result<()> {
+    let options = "-o com.docker.network.bridge.host_binding_ipv4=127.0.0.1 -o com.docker.network.container_iface_prefix=net";
+    docker
+        .proxied()
+        .script(&format!("$docker network create -d weave {options} private"))?
+        .ok()?;
+    let start = |port: &str| {
+        docker.direct().run(&[
+            "run",
+            "--detach",
+            "--net=private",
+            "--publish",
+            port,
+            IMAGE,
+            "top",
+        ])
+    };
+    let refused = start("8081:80")?.refused()?;
+    ensure!(refused.contains("as in 127.0.0.1:8080:80"), "{refused}");
+    start("127.0.0.1:8081:80")?.ok()?;
+    docker
+        .proxied()
+        .sleeper("admin", &["--net=private", "--publish=8082:80"])?;
+    let listening = docker.sh("ss --no-header --listening --tcp --numeric 'sport = 8081 or sport = 8082'")?;
+    let addresses = BTreeSet::from_iter(
+        listening
+            .lines()
+            .filter_map(|line| line.split_whitespace().nth(3)),
+    );
+    ensure!(
+        addresses == ["127.0.0.1:8081", "127.0.0.1:8082"].into(),
+        "{listening}"
+    );
+    docker
+        .direct()
+        .exec("admin", &["ip", "link", "show", "net0"])
+        .map(drop)
 }
 
 /// A container in the very subnet turns the refusal into a warning, as a partition would prevent it

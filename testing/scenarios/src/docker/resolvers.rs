@@ -5,19 +5,19 @@ use std::net::Ipv4Addr;
 
 use anyhow::{Context as _, Result, ensure};
 use lab::command::run_here;
-use lab::docker::Docker;
+use lab::docker::{Client, Docker, IMAGE};
 use lab::topology::Lab;
 use lab::wait::{Look, wait_for, wait_until};
 use lab::weave::{Launch, MEETING, usual_path};
 use nix::sys::signal::Signal;
 
-use super::PATIENCE;
+use super::{PATIENCE, address_on};
 use crate::names::Server;
 use crate::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "docker-resolvers",
-    "glibc, musl and Go find containers and the site's names: without a route, with dockerd's settings, beside port 53",
+    "glibc, musl and Go find containers and the site's names: however they join, with dockerd's settings, beside port 53",
     act,
 );
 
@@ -67,6 +67,8 @@ fn act(lab: &mut Lab) -> Result<()> {
 
     site.start("usual", &[])?;
     site.finds_all("usual")?;
+    site.however_it_joins(&other)
+        .context("containers join a named network")?;
     site.without_a_route().context("a container has no route")?;
 
     fs::write(&file, "nameserver 127.0.0.9\n")?;
@@ -98,6 +100,10 @@ impl Site {
 
     /// Starts a container with the programs of this machine
     fn start(&self, name: &str, options: &[&str]) -> Result<()> {
+        self.start_with(&self.docker.proxied(), name, options)
+    }
+
+    fn start_with(&self, client: &Client, name: &str, options: &[&str]) -> Result<()> {
         let probes = format!(
             "--volume={}/probes:/probes:ro",
             self.docker.host().files().display()
@@ -108,7 +114,7 @@ impl Site {
         let shared: Vec<String> = shared.map(|path| format!("--volume={path}:{path}:ro")).collect();
         let volumes = shared.iter().chain([&probes]).map(String::as_str);
         let line: Vec<&str> = volumes.chain(options.iter().copied()).collect();
-        self.docker.proxied().sleeper(name, &line)
+        client.sleeper(name, &line)
     }
 
     fn resolve(&self, container: &str, script: &str, name: &str) -> Result<String> {
@@ -136,6 +142,78 @@ impl Site {
         self.finds(container, "web.weave.local", self.web)?;
         self.finds(container, "www", WWW)?;
         self.finds(container, "www.example.test", WWW)
+    }
+
+    fn however_it_joins(&self, other: &Docker) -> Result<()> {
+        let direct = self.docker.direct();
+        for docker in [&self.docker, other] {
+            docker.proxied().network("shop", "10.40.1.0/24")?;
+        }
+        other
+            .direct()
+            .sleeper("db", &["--net=shop", "--network-alias=cache"])?;
+        let database = address_on(other, "db", "shop")?;
+        let hostname = other.direct().exec("db", &["hostname"])?;
+        direct.output(&["network", "create", "plain"])?;
+        self.start("own", &["--net=shop", &format!("--dns={}", self.peer)])?;
+        self.start_with(&direct, "direct", &["--net=shop"])?;
+        self.start_with(&direct, "later", &["--net=plain"])?;
+        direct.output(&["network", "connect", "shop", "later"])?;
+        self.start_with(&direct, "attached", &["--net=plain"])?;
+        super::operate(&self.docker, "weavectl attach net:shop attached")?.ok()?;
+        for container in ["own", "direct", "later", "attached"] {
+            self.finds(container, "db", database)?;
+            self.finds(container, "www.example.test", WWW)?;
+        }
+        self.finds("direct", hostname.trim(), database)?;
+        direct
+            .output(&["run", "--rm", "--net=shop", IMAGE, "ping", "-c1", "-W20", "db"])
+            .context("as the first instruction")?;
+        let dig = |container: &str, question: &str, expected: String| {
+            wait_for(
+                &format!("{question} is {expected} in {container}"),
+                PATIENCE,
+                || {
+                    // The fixed source port stands for a client that keeps its socket, as nginx does.
+                    let port = if question.contains("+tcp") { 0 } else { 5300 };
+                    let found = self.resolve(
+                        container,
+                        &format!("/usr/bin/dig -b 127.0.0.1#{port} +short $0"),
+                        question,
+                    )?;
+                    ensure!(found == expected, "it finds {found:?}");
+                    Ok(Look::Done(()))
+                },
+            )
+        };
+        dig("direct", "+tcp db", database.to_string())?;
+        dig("direct", "+tcp www.example.test", WWW.to_string())?;
+        direct.exec("direct", &["/bin/httpd", "-p", "53"])?;
+
+        // A container of this host comes first, on a network of any driver, but only for its neighbors.
+        direct.sleeper("cache", &["--net=plain"])?;
+        dig(
+            "later",
+            "cache",
+            address_on(&self.docker, "cache", "plain")?.to_string(),
+        )?;
+        dig("direct", "cache", database.to_string())?;
+        direct.sleeper("replica", &["--net=shop", "--network-alias=db"])?;
+        dig(
+            "direct",
+            "db",
+            address_on(&self.docker, "replica", "shop")?.to_string(),
+        )?;
+        direct.remove(&["replica", "cache"])?;
+        dig("direct", "db", database.to_string())?;
+
+        self.docker.host().kill_weaved()?;
+        dig("direct", "www.example.test", WWW.to_string()).context("weaved is killed")?;
+        self.finds("usual", "www.example.test", WWW)
+            .context("weaved is killed")?;
+        self.docker.host().launch(&Launch::plain().peer(self.peer))?;
+        dig("direct", "db", database.to_string()).context("weaved has restarted")?;
+        direct.remove(&["own", "direct", "later", "attached"])
     }
 
     fn without_a_route(&self) -> Result<()> {

@@ -73,6 +73,7 @@ fn rows() -> Vec<Row> {
         // Outside the range, because the hold of an address for a container that ended does not outlast weaved.
         row(routes::CREATE_ENDPOINT.path, |_| Ok(json!({"container": "e", "addresses": ["10.9.1.1/24"], "name": "end"}))),
         row(routes::JOIN_ENDPOINT.path, Stage::move_endpoint),
+        row(routes::SET_ENDPOINT_OPTIONS.path, |it| Ok(json!({"container": "e", "netns": it.netns(), "serves_names": true}))),
         row(routes::DELETE_ENDPOINT.path, |_| Ok(json!({"container": "e"}))),
         row(routes::FORGET_CONTAINER.path, Stage::end_container),
         row(routes::ABANDON_ENDPOINT.path, |it| it.create_endpoint("10.9.2.1/24")),

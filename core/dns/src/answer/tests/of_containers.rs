@@ -37,17 +37,56 @@ fn a_container_gets_the_addresses_that_it_means() {
             &zone,
             &mut StdRng::seed_from_u64(1),
         );
-        let found = match answer {
-            Answer::Reply(reply) => Message::from_vec(&reply)
-                .unwrap()
-                .answers
-                .iter()
-                .map(|record| record.data.to_string())
-                .collect(),
-            Answer::Forward => "forwarded".to_owned(),
-            Answer::NeedsSubnets | Answer::Drop => panic!("{answer:?}"),
-        };
-        assert_eq!(found, expected, "{name} for {client}");
+        assert_eq!(text_of(answer), expected, "{name} for {client}");
+    }
+}
+
+#[test]
+fn docker_gets_the_names_that_the_zone_lacks() {
+    let zone = zone_with_projects();
+    let rng = &mut StdRng::seed_from_u64(1);
+    for (client, name, kind, before, after) in [
+        (SHOP, "db", RecordType::A, "10.33.0.1", "10.33.0.1"),
+        (SHOP, "db", RecordType::AAAA, "fd00:1::7", "fd00:1::7"),
+        (BLOG, "db", RecordType::AAAA, "", ""),
+        (SHOP, "older", RecordType::A, "forwarded", "forwarded"),
+        (SHOP, "printer", RecordType::A, "forwarded", "forwarded"),
+        (SHOP, "printer.weave.local", RecordType::A, "", ""),
+        (SHARED, "api.example.com", RecordType::A, "forwarded", "10.32.0.1"),
+        (BLOG, "api.example.com", RecordType::A, "forwarded", "forwarded"),
+    ] {
+        let bytes = query(&format!("{name}."), kind).to_vec().unwrap();
+        let own = [client.parse().unwrap()];
+        let found = [
+            authority().answer_before_docker(&bytes, Transport::Udp, &own, &zone, rng),
+            authority().answer_after_docker(&bytes, Transport::Udp, &own, &zone, rng),
+        ];
+        assert_eq!(
+            found.map(text_of),
+            [before, after],
+            "{kind} of {name} for {client}"
+        );
+    }
+}
+
+#[test]
+fn a_reverse_lookup_prefers_a_chosen_name_to_the_default_hostname() {
+    let mut zone = zone_with_projects();
+    let address = [10, 34, 0, 1].into();
+    zone.insert(&Domain::default().complete("0123456789ab").unwrap(), address);
+    assert_eq!(zone.host(address).unwrap().as_str(), "db.weave.local");
+}
+
+fn text_of(answer: Answer) -> String {
+    match answer {
+        Answer::Reply(reply) => Message::from_vec(&reply)
+            .unwrap()
+            .answers
+            .iter()
+            .map(|record| record.data.to_string())
+            .collect(),
+        Answer::Forward => "forwarded".to_owned(),
+        Answer::NeedsSubnets | Answer::Drop => panic!("{answer:?}"),
     }
 }
 
@@ -81,6 +120,7 @@ fn zone_with_projects() -> Zone {
         .into(),
         outsiders: [[10, 33, 0, 7].into()].into(),
         unhealthy: [[10, 33, 0, 2].into(), [10, 34, 0, 1].into()].into(),
+        ipv6_addresses: [([10, 33, 0, 1].into(), "fd00:1::7".parse().unwrap())].into(),
         links: [("store".into(), [([10, 33, 0, 9].into(), "db".into())].into())].into(),
     });
     zone

@@ -51,6 +51,11 @@ impl Encoder<'_> {
     /// Replaces the table with an empty one, whether or not it exists
     pub(super) fn renew_table(&mut self, flags: TableFlags) {
         self.remove_table();
+        self.add_table_with(flags);
+    }
+
+    /// Creates a table that does not exist yet
+    pub(super) fn add_table_with(&mut self, flags: TableFlags) {
         self.batch
             .create(NfTablesMessage::NewTable(self.table(Some(flags))));
     }

@@ -124,6 +124,7 @@ impl Program {
                 self.translate(End::Source, Ip::of(*source), None);
             }
             Statement::Redirect(to) => self.redirect(*to),
+            Statement::SetPort(end, port) => self.set_port(*end, *port),
             Statement::Notrack => self.other("notrack", []),
             Statement::Trace => self.set_meta(MetaKey::NftraceBit, vec![1]),
             Statement::SetMark(mark) => self.set_meta(MetaKey::Mark, mark.to_ne_bytes().into()),
@@ -133,6 +134,20 @@ impl Program {
 
     fn record(&mut self, sources: &[Source], set: &str) -> Result<(), TableError> {
         self.change_set(sources, set, libc::NFT_DYNSET_OP_UPDATE as u32)
+    }
+
+    fn set_port(&mut self, end: End, port: u16) {
+        self.set_register(Register::Reg1, DataAttribute::Value(port.bytes()));
+        let offset: u32 = if end == End::Source { 0 } else { 2 };
+        // With this flag, the kernel finds the checksum of either protocol, and leaves an absent one of UDP alone.
+        let attributes = [
+            number(NFTA_PAYLOAD_SREG, libc::NFT_REG_1 as u32),
+            number(NFTA_PAYLOAD_BASE, libc::NFT_PAYLOAD_TRANSPORT_HEADER as u32),
+            number(NFTA_PAYLOAD_OFFSET, offset),
+            number(NFTA_PAYLOAD_LEN, size_of::<u16>() as u32),
+            number(NFTA_PAYLOAD_CSUM_FLAGS, NFT_PAYLOAD_L4CSUM_PSEUDOHDR),
+        ];
+        self.other("payload", attributes);
     }
 
     /// Writes the first register to the start of the Ethernet header

@@ -44,6 +44,13 @@ pub(super) const NFT_OBJECT_QUOTA: u32 = 2;
 pub(super) const NFTA_OBJREF_IMM_TYPE: u16 = 1;
 pub(super) const NFTA_OBJREF_IMM_NAME: u16 = 2;
 
+pub(super) const NFTA_PAYLOAD_BASE: u16 = 2;
+pub(super) const NFTA_PAYLOAD_OFFSET: u16 = 3;
+pub(super) const NFTA_PAYLOAD_LEN: u16 = 4;
+pub(super) const NFTA_PAYLOAD_SREG: u16 = 5;
+pub(super) const NFTA_PAYLOAD_CSUM_FLAGS: u16 = 8;
+pub(super) const NFT_PAYLOAD_L4CSUM_PSEUDOHDR: u32 = 1;
+
 pub(super) const NFTA_QUOTA_BYTES: u16 = 1;
 pub(super) const NFTA_QUOTA_FLAGS: u16 = 2;
 
