@@ -113,7 +113,7 @@ fn own_subnets_work(docker1: &Docker, docker2: &Docker) -> Result<()> {
                 .ok()?;
         }
     }
-    near.sleeper("fixed", &["--net=vpn", "--ip6=fdcc:1::2a"])?;
+    near.sleeper("fixed", &["--net=vpn", "--ip6=fdcc:1::2a", "--label=app=vpn"])?;
     far.sleeper("client", &["--net=vpn"])?;
     near.sleeper("tiny1", &["--net=tiny"])?;
     far.sleeper("tiny2", &["--net=tiny"])?;
@@ -132,7 +132,7 @@ fn own_subnets_work(docker1: &Docker, docker2: &Docker) -> Result<()> {
 fn policies_stay_closed(docker1: &Docker, docker2: &Docker) -> Result<()> {
     let policy = json!({
         "apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": "closed"},
-        "spec": {"podSelector": {}, "policyTypes": ["Ingress"]},
+        "spec": {"podSelector": {"matchLabels": {"app": "vpn"}}, "policyTypes": ["Ingress"]},
     });
     operate(
         docker1,
@@ -149,15 +149,14 @@ fn policies_stay_closed(docker1: &Docker, docker2: &Docker) -> Result<()> {
         .direct()
         .run(&["exec", "client", "ping", "-6", "-c1", "-W1", "fdcc:1::2a"])?;
     ensure!(echoes()? == before, "an isolated container gets IPv6");
+    wait_ping(&docker2.direct(), "tiny2", "tiny1").context("bystanders")?;
     operate(docker1, "weavectl policy delete closed")?.ok()?;
     wait_ping(&docker2.direct(), "client", "fdcc:1::2a")
 }
 
 fn follows_the_advice_for_a_way_out(docker: &Docker) -> Result<()> {
     let client = docker.proxied();
-    let warning = client
-        .run(&["run", "--rm", "--net=vpn", IMAGE, "true"])?
-        .to_string();
+    let warning = client.run(&["run", "--rm", "--net=vpn", IMAGE, "true"])?.stderr;
     let commands = warning
         .split('`')
         .nth(1)
