@@ -179,7 +179,7 @@ mod tests {
             ("e1", json!({"PublishAllPorts": true}), true, true),
         ] {
             let container: Container = serde_json::from_value(json!({
-                "Id": "0123456789abcdef", "Name": "/DB", "HostConfig": host_config,
+                "Id": "0123456789abcdef".repeat(4), "Name": "/DB", "HostConfig": host_config,
                 "Config": {"Hostname": "pg", "ExposedPorts": {"80/tcp": {}}},
                 "NetworkSettings": {
                     "SandboxKey": "/netns",

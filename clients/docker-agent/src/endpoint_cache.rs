@@ -392,7 +392,7 @@ mod tests {
                 network("weave"),
                 network("zoo"),
                 network("back"),
-                {"Id": "wanted", "Name": "wanted", "Options": {"works.weave.multicast": "true"}},
+                {"Id": "wanted", "Name": "wanted", "Driver": "weave", "Options": {"works.weave.multicast": "true"}},
                 {"Id": "lan", "Name": "lan", "Driver": "macvlan"},
             ])
         });

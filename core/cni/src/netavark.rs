@@ -395,7 +395,7 @@ mod tests {
         let request = call(&network, &options, &Value::Null)
             .request("/n", None)
             .unwrap();
-        assert_eq!(request.names, ["web", "db"]);
+        assert_eq!(request.names, ["web", "db", "752947ff91f9"]);
         assert_eq!(
             json!([request.addresses, request.routes]),
             json!([["10.40.9.9/16"], []])

@@ -119,8 +119,7 @@ impl<'a> NewNetwork<'a> {
                 |subnet: &Ipv4Network| Map::from_iter([("Subnet".to_owned(), subnet.to_string().into())]);
             self.config.splice(..0, granted.subnets.iter().map(entry));
         }
-        limit_to_ipv6(&mut self.config);
-        if !self.config.is_empty() || self.ipam.entry("Config").is_some() {
+        if limit_to_ipv6(&mut self.config).is_some() || self.spec.subnets.is_empty() {
             self.ipam.set("Config", json(&self.config));
         }
         self.network.set("IPAM", self.ipam.to_string());
@@ -129,6 +128,8 @@ impl<'a> NewNetwork<'a> {
 }
 
 /// Gives a network no more automatic IPv4 addresses than its IPv6 subnet has, so that each has its own IPv6 address
+///
+/// Returns none if that needs no change.
 fn limit_to_ipv6(config: &mut [Map<String, Value>]) -> Option<()> {
     let allocated_from = |entry: &Map<String, Value>| {
         text(entry, "IPRange")

@@ -23,6 +23,14 @@ impl DockerWatcher {
             .flatten()
     }
 
+    /// Like [`Self::names_domain`], without a request if weaved has told it before
+    async fn last_domain(&self) -> Option<String> {
+        match self.policies.last_names_domain() {
+            Some(domain) => Some(domain),
+            None => self.names_domain().await,
+        }
+    }
+
     pub(super) fn repeat_if_away(&self, error: &ClientError) {
         if !matches!(error, ClientError::Refused(_) | ClientError::Status { .. }) {
             self.incomplete.notify_one();
@@ -125,10 +133,7 @@ impl DockerWatcher {
             return None;
         }
         let connected = container.connected_to(&joining.network)?;
-        let domain = match self.policies.last_names_domain() {
-            Some(domain) => domain,
-            None => self.names_domain().await?,
-        };
+        let domain = self.last_domain().await?;
         let names = self.names_of(&container, connected, &domain);
         // The caller may give up at any of the requests.
         self.cache
@@ -145,7 +150,7 @@ impl DockerWatcher {
             .and_then(|endpoint| endpoint.early_names)
             .unwrap_or_default();
         let is_as_sent = |domain: String| early.names == self.names_of(container, connected, &domain);
-        if early.are_complete && self.policies.last_names_domain().is_some_and(is_as_sent) {
+        if early.are_complete && self.last_domain().await.is_some_and(is_as_sent) {
             return;
         }
         let Some(domain) = self.names_domain().await else {

@@ -366,14 +366,15 @@ impl Driver {
             .is_some_and(|watcher| watcher.policies.serves_names());
         let mut options = start_plan::options(&endpoint.container, &call.sandbox_key, &network, serves_names);
         options.interface.clone_from(&endpoint.own_name);
-        match self
-            .weaved
-            .call_with(&routes::SET_ENDPOINT_OPTIONS, &options)
-            .await
+        // A weaved of an earlier release lacks the route.
+        if (options.serves_names || options.interface.is_some())
+            && let Err(error) = self
+                .weaved
+                .call_with(&routes::SET_ENDPOINT_OPTIONS, &options)
+                .await
+            && !error.is_not_found()
         {
-            // A weaved of an earlier release lacks the route.
-            Err(error) if !error.is_not_found() => return Err(error.into()),
-            Ok(_) | Err(_) => {}
+            return Err(error.into());
         }
         let labels = async {
             if !endpoint.by_proxy {
