@@ -300,6 +300,10 @@ fn wrong_route(end: &TraceEnd, route: &RouteFault, other: &TraceEnd) -> TraceCau
 ///
 /// If the kernel dropped packets on that host, the text has its reasons.
 fn lost(trace: &Trace) -> Option<TraceCause> {
+    // Without an address in the receiver's subnet, the sender has not even tried, so nothing was lost.
+    if matches!(trace.probe.echo, Echo::NotSent { .. }) && trace.probe.direct_echo.is_none() {
+        return None;
+    }
     let found = place_of_loss(trace)?;
     let drops = trace.hosts.iter().filter(|host| host.peer == found.peer);
     let drops = drops.flat_map(|host| &host.drops);

@@ -112,7 +112,7 @@ pub(crate) fn targets() -> ArgValueCandidates {
 /// DNS names of containers
 pub(crate) fn names() -> ArgValueCandidates {
     ArgValueCandidates::new(|| {
-        let names = ask(&routes::NAMES).unwrap_or_default();
+        let names = api::without_default_hostnames(&ask(&routes::NAMES).unwrap_or_default());
         candidates(names.into_iter().map(|entry| entry.name))
     })
 }

@@ -261,10 +261,8 @@ pub(crate) fn of_all_hosts(daemon: &Daemon) -> Result<OfAllHosts> {
     {
         match response {
             Ok(containers) => rows.extend(containers.into_iter().map(|container| text::ContainerRow {
-                container,
                 peer: Some(peer.clone()),
-                labels: None,
-                reservation: None,
+                ..container.into()
             })),
             Err(error) => missing.push((peer, error.to_string())),
         }
@@ -294,9 +292,8 @@ pub(crate) fn use_ids_of_docker(names: &mut [api::NameEntry], daemon: &Daemon) {
 
 /// Prints the containers of the hosts that answer, and fails if there are other hosts
 fn list_all_hosts(args: &PsArgs, daemon: &Daemon) -> Result<()> {
-    let OfAllHosts { mut rows, missing } = of_all_hosts(daemon)?;
-    crate::reservations::mark(&mut rows, daemon);
-    print_rows(args, &rows)?;
+    let OfAllHosts { rows, missing } = of_all_hosts(daemon)?;
+    print_rows(args, rows, daemon)?;
     for (api::PeerRef { nickname, .. }, cause) in &missing {
         print::warning(&format!(
             "the containers of {nickname} are missing: {cause}; run weavectl ps there"
@@ -308,7 +305,11 @@ fn list_all_hosts(args: &PsArgs, daemon: &Daemon) -> Result<()> {
     }
 }
 
-fn print_rows(args: &PsArgs, rows: &[text::ContainerRow]) -> Result<()> {
+fn print_rows(args: &PsArgs, mut rows: Vec<text::ContainerRow>, daemon: &Daemon) -> Result<()> {
+    crate::reservations::mark(&mut rows, daemon);
+    if args.format == Format::Wide {
+        crate::network::mark(&mut rows, daemon)?;
+    }
     let lines = |line: fn(&Attachment) -> String| rows.iter().map(|row| line(&row.container)).collect();
     print::answer(&rows, args.format, |rows| match args {
         PsArgs { quiet: true, .. } => lines(|container| format!("{}\n", container.container)),
@@ -337,8 +338,7 @@ fn list_this_host(args: &PsArgs, daemon: &Daemon) -> Result<()> {
     if args.format != Format::Text || rows.iter().any(has_driver_id) {
         add_labels(&mut rows, daemon)?;
     }
-    crate::reservations::mark(&mut rows, daemon);
-    print_rows(args, &rows)?;
+    print_rows(args, rows, daemon)?;
     match missing.as_slice() {
         [] => Ok(()),
         [one] => Err(NotFound(format!("container {one} is not attached")).into()),

@@ -176,7 +176,8 @@ EXIT STATUS:
 
 pub(crate) const WHY: &str = "\
 Sends ICMP echoes from the first container, follows them from host to host, and shows the forwarding \
-decision of each host.
+decision of each host; on a terminal, only after a failure or with -o wide. If TO is a DNS name, also tells \
+when the first container does not resolve it to the second one.
 
 EXAMPLES:
   weavectl why web db                              containers by DNS name, on any hosts
@@ -278,7 +279,8 @@ EXAMPLES:
 pub(crate) const DNS_LOOKUP: &str = "\
 EXAMPLES:
   weavectl dns-lookup c1
-  weavectl dns-lookup c1.weave.local";
+  weavectl dns-lookup c1.weave.local
+  weavectl dns-lookup db.prod_back         only the addresses on this network";
 
 pub(crate) const RUN: &str = "\
 EXAMPLES:
@@ -320,6 +322,7 @@ pub(crate) const PS: &str = "\
 EXAMPLES:
   weavectl ps
   weavectl ps --all-hosts                  with the host of each container
+  weavectl ps -o wide                      with labels and networks
   weavectl ps c1 4711";
 
 pub(crate) const REPORT: &str = "\

@@ -4,7 +4,8 @@ use clap::{ArgAction, Args};
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 use anyhow::{Result, bail};
-use api::{Attachment, ContainerSpec, LookupRequest, NameRequest, routes};
+use api::{Attachment, ContainerSpec, ErrorKind, LookupRequest, NameRequest, routes};
+use api_client::ClientError;
 
 use crate::completion;
 use crate::containers::{find_docker_container, specs_of};
@@ -30,7 +31,7 @@ pub(crate) struct NameArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct LookupArgs {
-    /// DNS name, with or without the domain
+    /// DNS name, with or without the domain, or NAME.NETWORK
     #[arg(value_name = "NAME", add = completion::names())]
     pub(crate) name: String,
 }
@@ -74,15 +75,39 @@ pub(crate) fn remove(args: &NameArgs, daemon: &Daemon) -> Result<()> {
 }
 
 pub(crate) fn lookup(args: &LookupArgs, daemon: &Daemon) -> Result<()> {
-    let request = LookupRequest {
-        name: args.name.clone(),
+    let addresses = match addresses_of(&args.name, daemon) {
+        // weaved refuses names outside its domain.
+        Err(ClientError::Refused(refusal)) if refusal.kind == ErrorKind::BadInput => {
+            addresses_on_network(&args.name, daemon)?.ok_or(ClientError::Refused(refusal))?
+        }
+        addresses => addresses?,
     };
-    let addresses = daemon.call_with(&routes::LOOKUP, &request)?;
     if addresses.is_empty() {
         return Err(NotFound(format!("no such name: {}", args.name)).into());
     }
     let lines: Vec<String> = addresses.iter().map(|address| format!("{address}\n")).collect();
     print::text(&lines.concat())
+}
+
+fn addresses_of(name: &str, daemon: &Daemon) -> Result<Vec<Ipv4Addr>, ClientError> {
+    let name = name.to_owned();
+    daemon.call_with(&routes::LOOKUP, &LookupRequest { name })
+}
+
+/// Returns the addresses for `NAME.NETWORK`; none if no network has such a name
+fn addresses_on_network(text: &str, daemon: &Daemon) -> Result<Option<Vec<Ipv4Addr>>> {
+    let Some((name, network)) = text.trim_end_matches('.').split_once('.') else {
+        return Ok(None);
+    };
+    let is_meant = |listed: &String| listed.eq_ignore_ascii_case(network);
+    let networks = daemon.list_if_known(&routes::NETWORKS)?;
+    if !networks.iter().any(|listed| is_meant(&listed.name)) {
+        return Ok(None);
+    }
+    let index = crate::network::index(daemon)?;
+    let mut addresses = addresses_of(name, daemon)?;
+    addresses.retain(|address| index.of_address(*address).iter().any(is_meant));
+    Ok(Some(addresses))
 }
 
 /// Splits a request with more addresses than weaved accepts at once

@@ -1,7 +1,7 @@
 //! `network`: the networks of Docker and podman on all hosts.
 
 use anyhow::Result;
-use api::{ListedNetwork, NetworkRef, routes};
+use api::{ListedNetwork, NetworkIndex, NetworkRef, routes};
 use clap::Subcommand;
 use ipnetwork::{IpNetwork, Ipv4Network};
 
@@ -58,7 +58,7 @@ pub(crate) fn run(command: NetworkCommand, daemon: &Daemon) -> Result<()> {
 /// Returns all networks, with the containers of the hosts that answer
 fn views(daemon: &Daemon) -> Result<Vec<NetworkView>> {
     let networks = daemon.call(&routes::NETWORKS)?;
-    let default_subnet = daemon.call(&routes::STATUS)?.ipam.map(|ipam| ipam.default_subnet);
+    let default_subnet = default_subnet(daemon)?;
     let OfAllHosts { rows, missing } = of_all_hosts(daemon)?;
     let has_network = |peer: &api::PeerRef| {
         let mut hosts = networks.iter().flat_map(|network| &network.hosts);
@@ -71,50 +71,53 @@ fn views(daemon: &Daemon) -> Result<Vec<NetworkView>> {
         ));
     }
     let view = |network: ListedNetwork| {
-        let subnets = subnets_of(&network, default_subnet);
-        let on_it = rows
-            .iter()
-            .filter_map(|row| on_network(row, &subnets, default_subnet));
+        let index = NetworkIndex::new(std::slice::from_ref(&network), default_subnet);
+        let on_it = rows.iter().filter_map(|row| on_network(row, &index));
         NetworkView {
             containers: on_it.collect(),
-            subnets,
+            subnets: network.subnets(default_subnet),
             network,
         }
     };
     Ok(networks.into_iter().map(view).collect())
 }
 
-fn subnets_of(network: &ListedNetwork, default_subnet: Option<Ipv4Network>) -> Vec<Ipv4Network> {
-    let is_removed = network.hosts.iter().all(|host| host.removed);
-    let mut subnets = Vec::new();
-    for host in network.hosts.iter().filter(|host| host.removed == is_removed) {
-        subnets.extend(&host.network.subnets);
-        subnets.extend(default_subnet.filter(|_| host.network.subnets.is_empty()));
-    }
-    subnets.sort_unstable();
-    subnets.dedup();
-    subnets
+/// Returns the index of all networks; it is empty for a weaved of a release without them
+pub(crate) fn index(daemon: &Daemon) -> Result<NetworkIndex> {
+    let networks = daemon.list_if_known(&routes::NETWORKS)?;
+    Ok(NetworkIndex::new(&networks, default_subnet(daemon)?))
 }
 
-/// Returns a container with its addresses in the subnets, if it has any
-fn on_network(
-    row: &ContainerRow,
-    subnets: &[Ipv4Network],
-    default_subnet: Option<Ipv4Network>,
-) -> Option<ContainerRow> {
-    // The default subnet contains those of other networks.
-    let has = |subnet: &Ipv4Network, address: &Ipv4Network| match Some(*subnet) == default_subnet {
-        true => subnet.contains(address.ip()) && address.prefix() <= subnet.prefix(),
-        false => subnet.contains(address.ip()) && address.prefix() >= subnet.prefix(),
-    };
+fn default_subnet(daemon: &Daemon) -> Result<Option<Ipv4Network>> {
+    Ok(daemon.call(&routes::STATUS)?.ipam.map(|ipam| ipam.default_subnet))
+}
+
+/// Adds the names of its networks to each container
+pub(crate) fn mark(rows: &mut [ContainerRow], daemon: &Daemon) -> Result<()> {
+    let index = index(daemon)?;
+    for row in rows.iter_mut().filter(|row| !is_host(row)) {
+        let addresses = api::ipv4_networks(&row.container.addresses).into_iter();
+        row.networks = addresses
+            .flat_map(|address| index.of_interface(address))
+            .collect();
+    }
+    Ok(())
+}
+
+/// Returns a container with its addresses on a network, if it has any
+fn on_network(row: &ContainerRow, network: &NetworkIndex) -> Option<ContainerRow> {
     let mut container = row.container.clone();
     container.addresses.retain(|address| match address {
-        IpNetwork::V4(address) => subnets.iter().any(|subnet| has(subnet, address)),
+        IpNetwork::V4(address) => !network.of_interface(*address).is_empty(),
         IpNetwork::V6(_) => false,
     });
-    let is_on_it = !container.addresses.is_empty() && container.container.as_str() != api::HOST_CONTAINER;
+    let is_on_it = !container.addresses.is_empty() && !is_host(row);
     is_on_it.then(|| ContainerRow {
         peer: row.peer.clone(),
         ..container.into()
     })
+}
+
+fn is_host(row: &ContainerRow) -> bool {
+    row.container.container.as_str() == api::HOST_CONTAINER
 }

@@ -56,6 +56,11 @@ where
     }
 }
 
+/// Returns true if the default text goes to a terminal, where it may differ from the text that scripts parse
+pub(crate) fn is_for_terminal(format: Format) -> bool {
+    format == Format::Text && io::stdout().is_terminal()
+}
+
 /// Returns one item of endless output, without the last line break: a line of JSON, a document of YAML, or the text
 pub(crate) fn item(
     item: &impl Serialize,

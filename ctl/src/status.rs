@@ -49,7 +49,7 @@ pub(crate) enum StatusPart {
     Targets,
     /// Owners of addresses, with the number of addresses
     Ipam,
-    /// DNS names of containers: name, address, container, peer
+    /// DNS names of containers: name, address, container, peer; on a terminal or with -o wide, also networks
     Dns,
 }
 
@@ -108,13 +108,7 @@ fn print_status(args: &StatusArgs, daemon: &Daemon) -> Result<()> {
             print::answer(&daemon.call(&routes::KEYS)?, format, |keys| text::Keys(keys))
         }
         Some(StatusPart::Ipam) => print::answer(&daemon.call(&routes::IPAM)?, format, text::Ipam),
-        Some(StatusPart::Dns) => {
-            let mut names = daemon.call(&routes::NAMES)?;
-            if format == Format::Text {
-                crate::containers::use_ids_of_docker(&mut names, daemon);
-            }
-            print::answer(&names, format, |names| text::Names(names))
-        }
+        Some(StatusPart::Dns) => print_names(format, daemon),
         Some(StatusPart::Targets) => {
             let connections = daemon.call(&routes::CONNECTIONS).unwrap_or_default();
             print::answer(&daemon.call(&routes::TARGETS)?, format, |targets| {
@@ -122,6 +116,18 @@ fn print_status(args: &StatusArgs, daemon: &Daemon) -> Result<()> {
             })
         }
     }
+}
+
+fn print_names(format: Format, daemon: &Daemon) -> Result<()> {
+    let mut names = daemon.call(&routes::NAMES)?;
+    if format == Format::Text {
+        names = api::without_default_hostnames(&names);
+        crate::containers::use_ids_of_docker(&mut names, daemon);
+    }
+    // Scripts parse the default columns.
+    let has_networks = format == Format::Wide || print::is_for_terminal(format);
+    let networks = has_networks.then(|| crate::network::index(daemon)).transpose()?;
+    print::answer(&names, format, |names| text::Names(names, networks.as_ref()))
 }
 
 /// Measures the rates of connections that were read a moment ago

@@ -39,7 +39,7 @@ pub(crate) use settings::{Setting, SettingsTable};
 pub(crate) use status::*;
 pub(crate) use table::Table;
 pub(crate) use top::Top;
-pub(crate) use trace::Trace;
+pub(crate) use trace::{TraceDetails, TraceResult};
 
 /// Returns the argument that names a peer in a command: its nickname, unless that would be read as a flag
 pub(crate) fn peer_argument(peer: &api::PeerRef) -> String {

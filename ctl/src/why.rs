@@ -6,8 +6,8 @@ use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
-use api::{Attempt, PolicyExplanation, PortProtocol, TraceRequest, VerdictRequest, routes};
+use anyhow::{Context as _, Result, bail};
+use api::{Attempt, PolicyExplanation, PortProtocol, PortState, TraceRequest, VerdictRequest, routes};
 use api_client::ClientError;
 use clap::Args;
 use serde::Serialize;
@@ -56,6 +56,11 @@ struct Answer {
     trace: api::Trace,
     #[serde(skip_serializing_if = "Option::is_none")]
     ipv6: Option<api::Ipv6Probe>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    resolution: Option<api::Resolution>,
+    /// The text leaves out the tables
+    #[serde(skip)]
+    is_brief: bool,
     /// The text leaves out IPv4, whose verdict may differ
     #[serde(skip)]
     is_about_ipv6: bool,
@@ -64,7 +69,13 @@ struct Answer {
 impl fmt::Display for Answer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if !self.is_about_ipv6 {
-            write!(f, "{}", text::Trace(&self.trace))?;
+            write!(f, "{}", text::TraceResult(&self.trace))?;
+            if let Some(problem) = self.resolution.as_ref().and_then(|found| found.problem.as_ref()) {
+                writeln!(f, "  {}: {}", self.trace.from.peer.nickname, clean(problem))?;
+            }
+            if !self.is_brief {
+                write!(f, "{}", text::TraceDetails(&self.trace))?;
+            }
         }
         let Some(probe) = &self.ipv6 else {
             return Ok(());
@@ -136,7 +147,14 @@ pub(crate) fn why(args: &WhyArgs, daemon: &Daemon) -> Result<()> {
         Err(error) if args.asks_for_ipv6() => return Err(cannot_tell(error)),
         probed => probed.ok(),
     };
+    // A host of an earlier release cannot tell, on either end of the request.
+    let resolution = daemon
+        .call_with(&routes::RESOLVE_RECEIVER, &request)
+        .ok()
+        .flatten();
     let answer = Answer {
+        is_brief: trace.delivered == Some(true) && print::is_for_terminal(args.format),
+        resolution,
         trace,
         ipv6,
         is_about_ipv6: args.asks_for_ipv6(),
@@ -157,12 +175,13 @@ pub(crate) fn why(args: &WhyArgs, daemon: &Daemon) -> Result<()> {
             .iter()
             .for_each(|note| print::warning(&clean(note)));
     }
-    match ipv6
-        .filter(|_probe| args.asks_for_ipv6())
-        .map(|probe| probe.delivered)
-        .or(trace.delivered)
-    {
+    let (delivered, is_refused) = match ipv6.filter(|_probe| args.asks_for_ipv6()) {
+        Some(probe) => (Some(probe.delivered), probe.tcp == Some(PortState::Closed)),
+        None => (trace.delivered, trace.probe.tcp == Some(PortState::Closed)),
+    };
+    match delivered {
         Some(true) => Ok(()),
+        Some(false) if is_refused => bail!("the connection is refused"),
         Some(false) => Err(Undelivered.into()),
         None => Err(CannotTell.into()),
     }

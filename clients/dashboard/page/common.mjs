@@ -27,6 +27,7 @@
  * @property {Named[]} names
  * @property {Named[] | null} attached
  * @property {Named[]} [ipv6]
+ * @property {Record<string, string[]>} networks The names of the networks of each address
  * @property {string[]} problems
  * @property {string | null} error
  * @property {Path[]} paths

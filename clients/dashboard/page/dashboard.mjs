@@ -317,9 +317,17 @@ function showMatrix(list) {
 
 const rows = new Map();
 
+const networksOf = (host) => [...new Set(Object.values(host.networks).flat())].sort(compare);
+
+/** Returns the first names of a list, and the number of the others */
+function someOf(names) {
+  const most = 12;
+  return (names.length > most ? [...names.slice(0, most), `and ${names.length - most} more`] : names).join(", ");
+}
+
 /** Returns the texts of a host that the search compares */
 const words = (host) =>
-  [host.name, host.id, ...host.addresses, ...allAddressesOf(host).flat()].join(" ").toLowerCase();
+  [host.name, host.id, ...host.addresses, ...allAddressesOf(host).flat(), ...networksOf(host)].join(" ").toLowerCase();
 
 function showRow(host) {
   const kinds = {};
@@ -328,7 +336,6 @@ function showRow(host) {
   }
   const bytes = host.paths.reduce((sum, path) => sum + path.bytes_per_s, 0);
   const names = [...new Set(containersOf(host).map(([name]) => name))];
-  if (names.length > 12) names.splice(12, Infinity, `and ${names.length - 12} more`);
   const note = host.lost ? "lost" : host.problems.length ? "degraded" : host.error ? "no answer" : null;
   const row = element(
     "tr",
@@ -343,7 +350,8 @@ function showRow(host) {
     ),
     element("td", { class: "whole" }, ...host.addresses.slice(0, 3).map((address) => element("div", {}, address))),
     element("td", { class: "whole" }, host.version),
-    element("td", {}, names.join(", ") || (host.containers ? plural(host.containers, "container") : "")),
+    element("td", {}, someOf(names) || (host.containers ? plural(host.containers, "container") : "")),
+    element("td", {}, someOf(networksOf(host))),
     element(
       "td",
       { class: "whole" },
@@ -405,17 +413,33 @@ function factsOfHost(host) {
     const button = element("button", { click: () => select(host.id, path.to) }, hosts.get(path.to).name);
     return element("li", { class: `kind ${kind}` }, button, ` ${[nameOf(kind, path), ...text].join(", ")}`);
   });
-  const names = new Set(allAddressesOf(host).map(([name, address]) => `${name} (${address})`));
+  const identity = [host.id, host.addresses.join(", "), host.version];
   const former = `This host was ${host.replaces} before it lost its state or was reset.`;
   return element(
     "div",
     { class: "facts" },
-    element("p", { class: "quiet" }, [host.id, ...host.addresses, host.version, ...names].filter(Boolean).join(", ")),
+    table(["Peer name", "Address", "Version"], [identity]),
     host.replaces && element("p", {}, former),
     ...(host.error ? [element("p", { class: "bad" }, host.error)] : []),
     ...host.problems.map((problem) => element("p", { class: "bad" }, problem)),
     element("ul", {}, ...paths),
+    containersTable(host),
   );
+}
+
+/** Returns a table with a row for each address of a host's containers, if it has any */
+function containersTable(host) {
+  const names = new Map();
+  for (const [name, address] of allAddressesOf(host)) names.set(address, (names.get(address) ?? new Set()).add(name));
+  const cells = [...names].map(([address, all]) => [[...all].join(", "), address, host.networks[address]?.join(", ")]);
+  cells.sort(([one], [other]) => compare(one, other));
+  return cells.length ? table(["Container", "Address", "Networks"], cells) : null;
+}
+
+function table(header, cells) {
+  const row = (tag, texts) => element("tr", {}, ...texts.map((text) => element(tag, {}, text)));
+  const body = element("tbody", {}, ...cells.map((texts) => row("td", texts)));
+  return element("table", {}, element("thead", {}, row("th", header)), body);
 }
 
 function factsOfPath(one, other) {

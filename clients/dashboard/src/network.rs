@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::{Duration, Instant};
 
-use api::{Attachment, Connection, NameEntry, PathReason, Peer, PeerStatus};
+use api::{Attachment, Connection, NameEntry, NetworkIndex, PathReason, Peer, PeerStatus};
 use model::{PathKind, PeerName};
 use serde::Serialize;
 
@@ -27,6 +27,7 @@ const LISTED: Duration = Duration::from_secs(30);
 pub(crate) struct Network {
     own: Option<PeerName>,
     hosts: BTreeMap<PeerName, Known>,
+    pub(crate) index: NetworkIndex,
 }
 
 #[derive(Debug)]
@@ -80,6 +81,8 @@ pub(crate) struct Host {
     /// The IPv6 addresses of these containers, in the same way
     #[serde(skip_serializing_if = "Vec::is_empty")]
     ipv6: Vec<(String, IpAddr)>,
+    /// Names of the networks that the addresses of its containers are on
+    networks: BTreeMap<Ipv4Addr, Vec<String>>,
     problems: Vec<String>,
     /// Reason for a missing or old status
     error: Option<String>,
@@ -119,7 +122,7 @@ impl Network {
     /// Updates the peers of the network, and the status of this host
     pub(crate) fn update(&mut self, own: PeerStatus, peers: Vec<Peer>, names: Vec<NameEntry>, now: Instant) {
         let mut names_of: BTreeMap<PeerName, Vec<(String, Ipv4Addr)>> = BTreeMap::new();
-        for entry in names {
+        for entry in api::without_default_hostnames(&names) {
             let names = names_of.entry(entry.peer.name).or_default();
             names.push((entry.name, entry.address));
         }
@@ -235,7 +238,7 @@ impl Network {
         let own = self.own;
         self.hosts
             .iter()
-            .map(move |(name, known)| (*name, known.host(own == Some(*name))))
+            .map(move |(name, known)| (*name, known.host(&self.index, own == Some(*name))))
     }
 
     /// Returns a sample of each reported connection
@@ -315,6 +318,14 @@ impl Known {
         Some(attached)
     }
 
+    fn networks(&self, index: &NetworkIndex) -> BTreeMap<Ipv4Addr, Vec<String>> {
+        let containers = self.listing.iter().flat_map(|listing| &listing.containers);
+        containers
+            .flat_map(|container| api::ipv4_networks(&container.addresses))
+            .map(|address| (address.ip(), index.of_interface(address)))
+            .collect()
+    }
+
     fn answered(&mut self, status: Result<PeerStatus, String>, now: Instant) {
         self.is_asked = false;
         let status = match status {
@@ -332,7 +343,7 @@ impl Known {
         self.status = Some((status, now));
     }
 
-    fn host(&self, own: bool) -> Host {
+    fn host(&self, index: &NetworkIndex, own: bool) -> Host {
         let status = self.status.as_ref().map(|(status, _at)| status);
         let version = status.and_then(|status| status.version.as_ref());
         let lost = Host {
@@ -347,6 +358,7 @@ impl Known {
             names: Vec::new(),
             attached: None,
             ipv6: Vec::new(),
+            networks: BTreeMap::new(),
             problems: Vec::new(),
             error: None,
             paths: Vec::new(),
@@ -363,6 +375,7 @@ impl Known {
             names: self.names.clone(),
             attached: self.attached(),
             ipv6: self.ipv6(),
+            networks: self.networks(index),
             problems: problems
                 .map(|problem| format!("{}: {}", problem.subject, problem.message))
                 .collect(),

@@ -85,6 +85,9 @@ async fn update<S: Source>(source: &S, network: &mut Network, feed: &Feed) -> Re
     let name = own.peer.name;
     network.update(own, peers?, names?, now);
     network.list(name, containers, now);
+    if let Some(settings) = &settings {
+        network.index.clone_from(&settings.index);
+    }
     feed.succeed(settings, now);
     Ok(())
 }

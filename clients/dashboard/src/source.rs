@@ -53,6 +53,9 @@ pub struct Settings {
     pub range: Option<Ipv4Network>,
     /// The networks of Docker and podman with subnets of their own, by their names
     pub networks: BTreeMap<String, Vec<Ipv4Network>>,
+    /// Finds the networks of the containers
+    #[serde(skip)]
+    pub index: api::NetworkIndex,
     /// The reserved addresses
     pub reservations: Vec<api::Reservation>,
     /// The advertised routes
@@ -94,11 +97,14 @@ impl Source for Client {
     async fn settings(&self) -> Option<Settings> {
         let status = self.call(&routes::STATUS).await.ok()?;
         let listed = self.call(&routes::NETWORKS).await.unwrap_or_default();
+        let default_subnet = status.ipam.as_ref().map(|ipam| ipam.default_subnet);
+        let index = api::NetworkIndex::new(&listed, default_subnet);
         let present = listed
             .into_iter()
             .flat_map(|listed| listed.hosts)
             .filter(|host| !host.removed && !host.network.subnets.is_empty());
         Some(Settings {
+            index,
             reservations: self.call(&routes::RESERVATIONS).await.unwrap_or_default(),
             routes: self.call(&routes::ADVERTISED_ROUTES).await.unwrap_or_default(),
             networks: present

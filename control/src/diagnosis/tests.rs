@@ -160,6 +160,8 @@ fn names_causes_in_the_containers() {
         let expected = expected.map(|(kind, host)| (kind, host.to_owned()));
         assert_eq!(kinds(&hosts, &probe).into_iter().next(), expected, "{probe}");
     }
+    let apart = json!({ "echo": { "result": "not_sent", "error": "it has no address in the subnet" } });
+    assert_eq!(kinds(&hosts, &apart), [(Kind::CannotSend, "h1".to_owned())]);
 }
 
 /// Returns two hosts that pass the probe to the receiver, or to no device

@@ -132,6 +132,13 @@ impl Attachment {
         name.map_or_else(|| short_id(self.container.as_str()), String::as_str)
     }
 
+    /// Removes the hostname that its runtime has made of its id from `names`, unless it has no other name
+    pub fn hide_default_hostname(&mut self) {
+        if self.names.iter().any(|name| !model::is_default_hostname(name)) {
+            self.names.retain(|name| !model::is_default_hostname(name));
+        }
+    }
+
     /// Returns its pod and its DNS names
     pub fn all_names(&self) -> Vec<String> {
         [self.pod.as_slice(), &self.names].concat()

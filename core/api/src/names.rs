@@ -1,8 +1,9 @@
 //! DNS names of containers.
 
+use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
-use model::ContainerId;
+use model::{ContainerId, is_default_hostname};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -62,6 +63,19 @@ pub struct NameEntry {
     pub container: ContainerId,
     /// Host of the container
     pub peer: PeerRef,
+}
+
+/// Returns the entries without the hostnames that runtimes make of ids, except for addresses without another name
+pub fn without_default_hostnames(entries: &[NameEntry]) -> Vec<NameEntry> {
+    let is_chosen = |entry: &NameEntry| !is_default_hostname(&entry.name);
+    let holder = |entry: &NameEntry| (entry.peer.name, entry.address);
+    let named: BTreeSet<_> = entries
+        .iter()
+        .filter(|entry| is_chosen(entry))
+        .map(holder)
+        .collect();
+    let is_shown = |entry: &&NameEntry| is_chosen(entry) || !named.contains(&holder(entry));
+    entries.iter().filter(is_shown).cloned().collect()
 }
 
 /// Size of the copies of other hosts' names, and the limit

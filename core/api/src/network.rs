@@ -1,5 +1,6 @@
 //! Networks of Docker and podman, which have the same name and subnets on all hosts.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
@@ -193,6 +194,60 @@ pub struct ListedNetwork {
     /// Cause and cure, if a new container of the reporting host would get no address in it
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shortage: Option<String>,
+}
+
+impl ListedNetwork {
+    /// Returns its subnets on all hosts; those of hosts that have removed it count only if all have
+    pub fn subnets(&self, default_subnet: Option<Ipv4Network>) -> Vec<Ipv4Network> {
+        let is_removed = self.hosts.iter().all(|host| host.removed);
+        let mut subnets = Vec::new();
+        for host in self.hosts.iter().filter(|host| host.removed == is_removed) {
+            subnets.extend(&host.network.subnets);
+            subnets.extend(default_subnet.filter(|_| host.network.subnets.is_empty()));
+        }
+        subnets.sort_unstable();
+        subnets.dedup();
+        subnets
+    }
+}
+
+/// Finds the networks that an address is on; there can be several, since networks can share the default subnet
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct NetworkIndex {
+    default_subnet: Option<Ipv4Network>,
+    subnets_by_name: BTreeMap<String, Vec<Ipv4Network>>,
+}
+
+impl NetworkIndex {
+    /// Returns the index of these networks
+    pub fn new(networks: &[ListedNetwork], default_subnet: Option<Ipv4Network>) -> Self {
+        let entry = |network: &ListedNetwork| (network.name.clone(), network.subnets(default_subnet));
+        Self {
+            default_subnet,
+            subnets_by_name: networks.iter().map(entry).collect(),
+        }
+    }
+
+    /// Returns the names of the networks of an interface with this address and prefix length
+    pub fn of_interface(&self, address: Ipv4Network) -> Vec<String> {
+        // The default subnet contains those of other networks.
+        let has = |subnet: &Ipv4Network| match Some(*subnet) == self.default_subnet {
+            true => subnet.contains(address.ip()) && address.prefix() <= subnet.prefix(),
+            false => subnet.contains(address.ip()) && address.prefix() >= subnet.prefix(),
+        };
+        let networks = self.subnets_by_name.iter();
+        let found = networks.filter(|(_name, subnets)| subnets.iter().any(has));
+        found.map(|(name, _subnets)| name.clone()).collect()
+    }
+
+    /// Returns those of a bare address: the networks of the default subnet, unless another one has it
+    pub fn of_address(&self, address: Ipv4Addr) -> Vec<String> {
+        let names = self.of_interface(address.into());
+        match self.default_subnet {
+            Some(subnet) if names.is_empty() && subnet.contains(address) => self.of_interface(subnet),
+            Some(_) | None => names,
+        }
+    }
 }
 
 /// A network in one runtime of one host

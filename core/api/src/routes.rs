@@ -261,6 +261,8 @@ routes! {
     PREVIEW_POLICIES: POST "/v1/policies/preview", PoliciesRequest => PolicyPreview;
     /// Follows frames from one container to another, and sends a probe
     TRACE: POST "/v1/trace", TraceRequest => Trace;
+    /// Resolves the receiver's DNS name as the sender would; null for a sender without a `resolv.conf`
+    RESOLVE_RECEIVER: POST "/v1/trace/resolve", TraceRequest => Option<crate::Resolution>;
     /// Sends a probe over IPv6 from one container to another
     PROBE_IPV6: POST "/v1/ipv6/probe", TraceRequest => Ipv6Probe;
     /// The prefix of the containers' IPv6 addresses, and the containers and hosts without it

@@ -54,6 +54,17 @@ pub struct Trace {
     pub policy: Option<crate::PolicyVerdict>,
 }
 
+/// The receiver's DNS name, as the sender resolves it
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct Resolution {
+    /// The addresses that the sender gets
+    pub addresses: Vec<Ipv4Addr>,
+    /// Text for people, if the receiver has none of them
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub problem: Option<String>,
+}
+
 /// One of the two containers
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TraceEnd {

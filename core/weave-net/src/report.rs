@@ -135,7 +135,8 @@ fn ipam(status: &IpamStatus) -> Value {
 
 fn dns(status: &DnsStatus, report: &Report) -> Value {
     let domain = rooted(&status.domain);
-    let entries = report.names.iter().map(|entry| {
+    let names = api::without_default_hostnames(&report.names);
+    let entries = names.iter().map(|entry| {
         json!({
             "Hostname": format!("{}.{domain}", entry.name), "Origin": entry.peer.name,
             "ContainerID": entry.container, "Address": entry.address, "Version": 0, "Tombstone": 0,

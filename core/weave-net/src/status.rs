@@ -237,14 +237,16 @@ pub struct Names<'a>(pub &'a [NameEntry]);
 
 impl Display for Names<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|entry| {
-            let (name, address, container) = (&entry.name, entry.address, entry.container.as_str());
-            writeln!(
-                f,
-                "{name:<12} {address:<15} {container:>12.12} {}",
-                entry.peer.name
-            )
-        })
+        api::without_default_hostnames(self.0)
+            .iter()
+            .try_for_each(|entry| {
+                let (name, address, container) = (&entry.name, entry.address, entry.container.as_str());
+                writeln!(
+                    f,
+                    "{name:<12} {address:<15} {container:>12.12} {}",
+                    entry.peer.name
+                )
+            })
     }
 }
 

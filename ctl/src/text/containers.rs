@@ -1,5 +1,6 @@
 //! `weavectl ps`.
 
+use std::collections::BTreeSet;
 use std::fmt::{self, Display};
 
 pub(crate) use api::short_id;
@@ -7,6 +8,7 @@ use api::{Attachment, InterfaceLabels, Labels, PeerRef};
 use serde::Serialize;
 
 use super::Table;
+use super::networks::joined;
 use crate::exit::clean;
 use crate::print::Format;
 
@@ -22,6 +24,9 @@ pub(crate) struct ContainerRow {
     pub(crate) labels: Option<RowLabels>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) reservation: Option<RowReservation>,
+    /// Names of its networks, only for the wide form
+    #[serde(skip)]
+    pub(crate) networks: BTreeSet<String>,
 }
 
 /// The reservation of one of its addresses
@@ -75,12 +80,13 @@ impl From<Attachment> for ContainerRow {
             peer: None,
             labels: None,
             reservation: None,
+            networks: BTreeSet::new(),
         }
     }
 }
 
 /// Prints a row for each container, with or without a header; the wide form also has whole ids, the devices on the
-/// host, and the labels
+/// host, the labels, and the networks
 pub(crate) struct Containers<'a>(pub(crate) &'a [ContainerRow], pub(crate) bool, pub(crate) Format);
 
 impl Display for Containers<'_> {
@@ -127,6 +133,9 @@ impl Display for Containers<'_> {
                 let RowReservation { name, muted } = row.reservation.as_ref()?;
                 Some(clean(name) + if *muted { " (muted)" } else { "" })
             });
+        }
+        if rows.iter().any(|row| !row.networks.is_empty()) {
+            column("NETWORKS", |row| Some(clean(&joined(&row.networks))));
         }
         write!(f, "{table}")
     }

@@ -120,6 +120,6 @@ fn options(host: &NetworkOnHost) -> String {
     Vec::from_iter(options.into_iter().flatten()).join(" ")
 }
 
-fn joined(items: impl IntoIterator<Item = impl Display>) -> String {
+pub(super) fn joined(items: impl IntoIterator<Item = impl Display>) -> String {
     Vec::from_iter(items.into_iter().map(|item| item.to_string())).join(",")
 }

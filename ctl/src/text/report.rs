@@ -76,7 +76,7 @@ fn weaved(f: &mut fmt::Formatter<'_>, report: &api::Report) -> fmt::Result {
         )?;
     }
     writeln!(f)?;
-    section(f, "names", Names(&report.names))?;
+    section(f, "names", Names(&report.names, None))?;
     writeln!(f, "== routes")?;
     for route in &report.unicast_routes {
         writeln!(f, "{} via {}", route.destination, route.via)?;

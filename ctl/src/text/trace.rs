@@ -11,10 +11,10 @@ use super::Table;
 use super::units::{bytes, duration, millis};
 use crate::exit::clean;
 
-/// Prints the result, its causes, the way of the probe, and the decision of each host
-pub(crate) struct Trace<'a>(pub(crate) &'a api::Trace);
+/// Prints the result and its causes
+pub(crate) struct TraceResult<'a>(pub(crate) &'a api::Trace);
 
-impl Display for Trace<'_> {
+impl Display for TraceResult<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self(trace) = self;
         let has = |kind| trace.causes.iter().any(|cause| cause.kind == kind);
@@ -33,6 +33,16 @@ impl Display for Trace<'_> {
         for cause in &trace.causes {
             writeln!(f, "  {}: {}", cause.peer.nickname, clean(&cause.message))?;
         }
+        Ok(())
+    }
+}
+
+/// Prints the way of the probe, and the decision of each host
+pub(crate) struct TraceDetails<'a>(pub(crate) &'a api::Trace);
+
+impl Display for TraceDetails<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self(trace) = self;
         let mut table = Table::new([
             "HOST",
             "NEXT",
@@ -240,7 +250,7 @@ mod tests {
         }))
         .unwrap();
         assert_eq!(
-            Trace(&trace).to_string(),
+            format!("{}{}", TraceResult(&trace), TraceDetails(&trace)),
             "\
 c1 (10.32.0.1, h1) -> c2 (10.32.0.2, h2): not delivered
   h2: did not answer

@@ -124,6 +124,7 @@ fn router(app: App) -> Router {
         PEER_CONTAINERS => |app, query| app.peer_containers(query).await,
         TEST_OFFLOADS => |app, query| app.tracer.test_offloads(query).await,
         TRACE => |app, request| app.tracer.trace(request).await,
+        RESOLVE_RECEIVER => |app, request| app.tracer.resolve(request).await,
         PROBE_IPV6 => |app, request| app.tracer.probe_ipv6(request).await,
         IPV6 => |app, ()| app.reporter.dual_stack.status().await,
         SETTLE_IPV6 => |app, ()| app.settle_ipv6().await,

@@ -241,7 +241,9 @@ impl Reporter {
             });
         }
         all.extend(self.attachments());
-        self.with_names(all).await
+        let mut all = self.with_names(all).await?;
+        all.iter_mut().for_each(Attachment::hide_default_hostname);
+        Ok(all)
     }
 
     fn attachments(&self) -> Vec<Attachment> {

@@ -8,7 +8,7 @@
 //! ```
 //! Hosts ask each other over the control connections ([`control::ControlPlane::answer`]). A host accepts queries of
 //! every member of the network; they change no setting, and a probe goes only to addresses in the container's
-//! subnets.
+//! subnets, or asks its name servers for a name of the network.
 #![forbid(unsafe_code)]
 
 mod decide;
@@ -21,6 +21,7 @@ mod offloads;
 mod perf;
 mod policies;
 mod probe;
+mod resolve;
 mod rules;
 mod settings;
 mod watch;
@@ -41,6 +42,7 @@ pub use self::host::{Host, Parts, Reply};
 use self::locate::Found;
 use self::perf::{Measurements, PerfQuery};
 pub use self::perf::{PERF_PORT, PerfGate};
+use self::resolve::ResolveQuery;
 use self::settings::SettingsQuery;
 pub use self::settings::port_fault;
 use self::watch::Watches;
@@ -65,6 +67,8 @@ enum Query {
     Probe(ProbeQuery),
     /// Send its echoes and its connection to the derived address: [`Probe`]
     ProbeIpv6(ProbeQuery),
+    /// Resolve a name in a container: [`api::Resolution`], if it can be told
+    Resolve(ResolveQuery),
     /// Decide for a frame: [`api::TraceDecision`]
     Decide(DecisionQuery),
     /// Read the route and the port of a container: [`api::EndSettings`]
@@ -299,6 +303,7 @@ impl Tracer {
             Query::EndPerf(query) => to_json(Ok(self.end_perf(query).await)),
             Query::Probe(query) => to_json(self.probe(query, false).await),
             Query::ProbeIpv6(query) => to_json(self.probe(query, true).await),
+            Query::Resolve(query) => to_json(self.resolve_inside(query).await),
             Query::Sightings { mark } => to_json::<Vec<Sighting>>(Ok(self.watches.take(mark))),
         };
         Some(answer.unwrap_or_default())

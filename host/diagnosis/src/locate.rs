@@ -28,6 +28,9 @@ pub(super) struct Found {
     /// It has several DNS names, so the one that was searched may be an alias that others share
     #[serde(default)]
     has_aliases: bool,
+    /// Path of its namespace, which its interfaces on other networks share; hosts of earlier releases tell none
+    #[serde(default)]
+    netns: Option<String>,
 }
 
 impl Found {
@@ -38,6 +41,28 @@ impl Found {
     fn has_route_to(&self, other: &Self) -> bool {
         let reaches = |own: &Ipv4Network| other.networks.iter().any(|theirs| own.contains(theirs.ip()));
         self.networks.iter().any(reaches)
+    }
+
+    /// Returns its addresses, with those of its container's other interfaces in a list
+    pub(super) fn addresses_among(&self, all: &[Self]) -> Vec<Ipv4Addr> {
+        let is_same = |other: &&Self| other.end.peer == self.end.peer && other.netns == self.netns;
+        let networks = all.iter().filter(is_same).flat_map(|found| &found.networks);
+        networks.map(|network| network.ip()).collect()
+    }
+
+    /// Chooses a sender and a receiver
+    pub(super) fn best_pair(senders: &[Self], receivers: &[Self]) -> Result<(Self, Self), ApiError> {
+        // A container has an interface for each of its networks.
+        let pairs = senders
+            .iter()
+            .flat_map(|from| receivers.iter().map(move |to| (from, to)));
+        // Among equal pairs the first one wins, which prefers the containers of this host.
+        let best = pairs.min_by_key(|(from, to)| {
+            let aliases = u8::from(from.has_aliases) + u8::from(to.has_aliases);
+            (!from.has_route_to(to), !to.has_route_to(from), aliases)
+        });
+        best.map(|(from, to)| (from.clone(), to.clone()))
+            .ok_or_else(none_found)
     }
 
     /// Returns both containers with addresses in the same subnet, if they have such
@@ -68,19 +93,16 @@ fn none_found() -> ApiError {
 impl Tracer {
     /// Finds both containers of a request
     pub(super) async fn ends(&self, request: &TraceRequest) -> Result<(Found, Found), ApiError> {
-        let (senders, receivers) =
-            tokio::try_join!(self.find_all(&request.from), self.find_all(&request.to))?;
-        // A container has an interface for each of its networks.
-        let pairs = senders
-            .iter()
-            .flat_map(|from| receivers.iter().map(move |to| (from, to)));
-        // Among equal pairs the first one wins, which prefers the containers of this host.
-        let best = pairs.min_by_key(|(from, to)| {
-            let aliases = u8::from(from.has_aliases) + u8::from(to.has_aliases);
-            (!from.has_route_to(to), !to.has_route_to(from), aliases)
-        });
-        best.map(|(from, to)| (from.clone(), to.clone()))
-            .ok_or_else(none_found)
+        let (senders, receivers) = self.candidates(request).await?;
+        Found::best_pair(&senders, &receivers)
+    }
+
+    /// Returns all interfaces that a request can mean as its sender, and as its receiver
+    pub(super) async fn candidates(
+        &self,
+        request: &TraceRequest,
+    ) -> Result<(Vec<Found>, Vec<Found>), ApiError> {
+        tokio::try_join!(self.find_all(&request.from), self.find_all(&request.to))
     }
 
     pub(super) async fn find(&self, text: &str) -> Result<Found, ApiError> {
@@ -159,7 +181,7 @@ impl Tracer {
                 .ipv4_of(text.parse::<Ipv6Addr>().ok()?)
         };
         let address = text.parse::<Ipv4Addr>().ok().or_else(derived_from);
-        let found = containers.into_iter().filter_map(|container| {
+        let found = containers.into_iter().filter_map(|mut container| {
             let networks = ipv4_networks(&container.addresses);
             let is_address_given = networks.iter().any(|network| Some(network.ip()) == address);
             // The address of a muted container stands for its replacement.
@@ -174,6 +196,7 @@ impl Tracer {
                 || container.is_called(text)
                 || container.names.iter().any(|name| self.is_same_name(name, text));
             let first = networks.first().filter(|_| is_found)?.ip();
+            container.hide_default_hostname();
             Some(Found {
                 has_aliases: container.names.len() > 1,
                 end: TraceEnd {
@@ -186,13 +209,14 @@ impl Tracer {
                 networks,
                 is_address_given,
                 addresses: container.addresses,
+                netns: container.netns,
             })
         });
         Ok(found.collect())
     }
 
     /// Returns true if `text` is this name, with or without the domain
-    fn is_same_name(&self, name: &str, text: &str) -> bool {
+    pub(super) fn is_same_name(&self, name: &str, text: &str) -> bool {
         let text = text.trim_end_matches('.');
         let host = self.parts.dns_domain.host(text).unwrap_or(text);
         name.eq_ignore_ascii_case(host)

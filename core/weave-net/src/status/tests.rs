@@ -90,7 +90,11 @@ fn prints_names_in_columns() {
         let peer = serde_json::json!({ "name": "00:00:00:00:00:02", "nickname": "host2" });
         serde_json::json!({ "name": name, "address": "10.32.0.1", "container": container, "peer": peer })
     };
-    let names = serde_json::json!([entry("one", "abc123"), entry("Two", "0123456789abcdef")]);
+    let names = serde_json::json!([
+        entry("one", "abc123"),
+        entry("0123456789ab", "0123456789abcdef"),
+        entry("Two", "0123456789abcdef")
+    ]);
     assert_eq!(
         Names(&serde_json::from_value::<Vec<_>>(names).unwrap()).to_string(),
         "\

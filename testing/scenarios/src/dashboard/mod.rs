@@ -114,7 +114,13 @@ fn act(lab: &mut Lab) -> Result<()> {
         page,
         "cut",
         3,
-        &["relayed=1", "down=0", "text=degraded: 3 hosts", agent],
+        &[
+            "relayed=1",
+            "down=0",
+            "text=degraded: 3 hosts",
+            agent,
+            "network=shop",
+        ],
     )?;
     fault.heal()?;
     site2.host.wait_path(&site3.host, usual_path(), 3 * PATIENCE)?;
@@ -130,12 +136,20 @@ fn act(lab: &mut Lab) -> Result<()> {
     Ok(())
 }
 
-/// Makes a fault that the gossip about paths does not show; until then, the proxy also serves at Weave Net's socket
+/// Makes a fault that the gossip about paths does not show; until then, the proxy also serves at Weave Net's socket,
+/// and a container joins a named network
 fn launch_and_end_agent(docker: &Docker) -> Result<()> {
     let host = docker.host();
     let log = host.log_file().display().to_string();
     host.ctl(&["launch", "--no-systemd", "--log-file", &log])?;
     docker.sh("docker -H unix:///var/run/weave/weave.sock version")?;
+    docker.sh("docker network create --driver weave --subnet 10.40.1.0/24 shop")?;
+    docker
+        .direct()
+        .sleeper("db", &["--net=shop", "--network-alias=store"])?;
+    wait_until("the container has its names", PATIENCE, || {
+        Ok(host.ctl(&["ps"])?.contains("store"))
+    })?;
     let processes = host.namespace().processes()?;
     let agent = processes.iter().find(|process| process.name == "weave-docker");
     Ok(kill(

@@ -2,6 +2,7 @@
 
 page.py URL PICTURE HOSTS KIND=COUNT...   waits for these numbers of paths; probes the path between two hosts
 page.py URL PICTURE HOSTS text=TEXT...    the same, for texts that are visible without a click
+page.py URL PICTURE HOSTS network=NAME    the same, and finds the container db of host3 by this network
 page.py URL PICTURE HOSTS cut=FILE        cuts the path between host1 and host2 by this file, and waits for the page
 """
 
@@ -62,6 +63,18 @@ def probe_takes_addresses(page):
     print("why:", result.inner_text().replace("\n", "; "))
 
 
+def search_finds_network(page, network, picture):
+    page.locator("#search").fill(network)
+    found = page.locator("#rows tr:visible button")
+    wait("only host3 has the network", lambda: found.all_inner_texts() == ["host3"])
+    found.click()
+    cells = page.locator("#details tr", has_text=network).locator("td").all_inner_texts()
+    page.screenshot(path=picture)
+    assert cells[0] == "db, store" and cells[2] == network, cells
+    page.keyboard.press("Escape")
+    page.locator("#search").fill("")
+
+
 def main(url, picture, hosts, *wanted):
     hosts = int(hosts)
     with sync_playwright() as playwright:
@@ -86,6 +99,8 @@ def main(url, picture, hosts, *wanted):
                 print(f"{hosts} hosts: a cut path was shown after {1000 * took:.0f} ms")
                 pathlib.Path(value).unlink()
                 wait("the path is back", lambda: legend(page, "relayed") == before)
+            elif key == "network":
+                search_finds_network(page, value, picture.replace(".png", "-host.png"))
             elif key == "text":
                 wait(item, lambda: value in page.locator("body").inner_text())
             else:

@@ -131,6 +131,7 @@ impl Source for Simulated {
 
     async fn settings(&self) -> Option<Settings> {
         Some(Settings {
+            index: Default::default(),
             reservations: Vec::new(),
             routes: Vec::new(),
             name: "simulated".to_owned(),

@@ -31,7 +31,8 @@ const SHELL: &str =
     "cd /root; [ ! -e /run/session ] || . /run/session; set -e\n$commands\nexport -p > /run/session";
 
 /// Reverts the commands of a page
-const CLEAN: &str = "unset DOCKER_HOST; rm -f /run/session; docker ps -aq | xargs -r docker rm -f; weavectl reset; \
+const CLEAN: &str = "unset DOCKER_HOST; rm -f /run/session; docker context rm -f weave 2>/dev/null || true; \
+                     docker ps -aq | xargs -r docker rm -f; weavectl reset; \
                      nft delete table inet firewall 2>/dev/null || true";
 
 fn act(lab: &mut Lab) -> Result<()> {

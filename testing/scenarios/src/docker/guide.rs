@@ -31,6 +31,9 @@ fn act(lab: &mut Lab) -> Result<()> {
             blocks.len()
         );
     };
+    let mut all_blocks = page.blocks.iter();
+    let use_proxy = all_blocks.find(|block| block.text.contains("docker context use weave"));
+    let use_proxy = use_proxy.context("the page sets no context")?.steps()?;
 
     let hosts = lab.hosts_on_segment(["host1", "host2"])?;
     let mut machines = boot(&hosts)?;
@@ -38,10 +41,13 @@ fn act(lab: &mut Lab) -> Result<()> {
         provide_project(machine, file)?;
     }
     launch_network(&machines)?;
+    run_steps(&machines, &use_proxy)?;
     run_steps(&machines, start)?;
     run_steps(&machines, check)?;
     expect_database(&machines[1], &machines[0])?;
 
+    // The home directory is in memory, unlike that of a real host.
+    let home = machines[0].sh("cd /root; tar -cz .docker .env compose.yaml | base64")?;
     let survivor = machines.pop().context("there is no second host")?;
     let finds_database = || {
         let lookup = survivor.run(&["docker", "exec", "prod-web-1", "nslookup", "db.weave.local."])?;
@@ -61,7 +67,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     forget_network(&hosts[0])?;
     set_links(&hosts[0], "up")?;
     let machines = [boot_host(&hosts[0])?, survivor];
-    provide_project(&machines[0], file)?;
+    machines[0].output(&["sh", "-c", "echo \"$0\" | base64 -d | tar -xzC /root", &home])?;
     wait_until("the first host is back", PATIENCE, || {
         Ok(machines[0].run(&["weavectl", "env"])?.status.success())
     })?;

@@ -39,9 +39,9 @@ fn act(lab: &mut Lab) -> Result<()> {
         let words = ["--file", path.to_str().context("the path is not UTF-8")?].into_iter();
         client.output(&words.chain(line.split(' ')).collect::<Vec<_>>())
     };
-    compose(&docker1, "-p prod up --detach db")?;
+    compose(&docker1, "-p prod up --detach --scale db=1 db")?;
     compose(&docker1, "-p stage up --detach --scale db=2")?;
-    compose(&docker2, "-p prod up --detach --scale web=2")?;
+    compose(&docker2, "-p prod up --detach --scale web=2 --scale db=1")?;
     compose(&docker2, "-p stage up --detach web")?;
     docker2.proxied().sleeper("other", &[])?;
 

@@ -1,5 +1,6 @@
 //! The resolvers of glibc, musl and Go in containers, on a site with resolver settings of its own.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::net::Ipv4Addr;
 
@@ -14,6 +15,7 @@ use nix::sys::signal::Signal;
 use super::{PATIENCE, address_on};
 use crate::names::Server;
 use crate::scenario::Scenario;
+use crate::why::wait_why;
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "docker-resolvers",
@@ -166,6 +168,8 @@ impl Site {
             self.finds(container, "www.example.test", WWW)?;
         }
         self.finds("direct", hostname.trim(), database)?;
+        self.shows_networks(hostname.trim(), database)?;
+        self.why_resolves(other, hostname.trim())?;
         direct
             .output(&["run", "--rm", "--net=shop", IMAGE, "ping", "-c1", "-W20", "db"])
             .context("as the first instruction")?;
@@ -214,6 +218,59 @@ impl Site {
         self.docker.host().launch(&Launch::plain().peer(self.peer))?;
         dig("direct", "db", database.to_string()).context("weaved has restarted")?;
         direct.remove(&["own", "direct", "later", "attached"])
+    }
+
+    /// Lists name the network of `db`, and show its default hostname only on request
+    fn shows_networks(&self, hostname: &str, database: Ipv4Addr) -> Result<()> {
+        let printed = |line: &str| self.docker.host().ctl(&Vec::from_iter(line.split(' ')));
+        for (line, first, last) in [
+            ("ps --all-hosts -o wide", "cache,db", "shop"),
+            ("status dns -o wide", hostname, "shop"),
+            ("status dns", "db", "host2"),
+        ] {
+            let text = printed(line)?;
+            let sorted = |names: &str| BTreeSet::from_iter(names.split(',').map(str::to_owned));
+            let fits =
+                |row: &str| row.split(' ').next().map(sorted) == Some(sorted(first)) && row.ends_with(last);
+            ensure!(text.lines().any(fits), "{line}: {text}");
+        }
+        for line in ["status dns", "status dns --weave-net"] {
+            let text = printed(line)?;
+            ensure!(
+                !text.lines().any(|row| row.starts_with(hostname)),
+                "{line}: {text}"
+            );
+        }
+        let found = printed("dns-lookup db.shop")?;
+        ensure!(found.trim() == database.to_string(), "db.shop is {found}");
+        let elsewhere = self.docker.host().weavectl(&["dns-lookup", "web.shop"])?;
+        ensure!(elsewhere.status.code() == Some(4), "{elsewhere}");
+        Ok(())
+    }
+
+    /// `why` on the other host tells what the client makes of the name, and a terminal gets only the answer
+    fn why_resolves(&self, other: &Docker, hostname: &str) -> Result<()> {
+        let direct = self.docker.direct();
+        let says = |line: &str, text: &str| {
+            wait_why(other.host(), line, |why| {
+                why.status.success() && why.stdout.contains(text)
+            })
+        };
+        says(&format!("direct {hostname} -o json"), "\"resolution\"")?;
+        let on_terminal = super::operate(other, "script -qec 'weavectl why direct db' /dev/null")?.ok()?;
+        ensure!(on_terminal.lines().count() == 1, "{on_terminal}");
+        says("direct db", "PROBE PASSED")?;
+
+        self.start_with(&direct, "misled", &["--net=shop"])?;
+        let write = |line: &str| direct.exec("misled", &["/bin/sh", "-c", line]);
+        write("echo nameserver 127.0.0.9 >/etc/resolv.conf")?;
+        says(
+            "misled db",
+            "cannot resolve db: its name servers (127.0.0.9) give no answer",
+        )?;
+        write("echo 10.40.1.250 db >>/etc/hosts")?;
+        says("misled db", "resolves db to 10.40.1.250, not to ")?;
+        direct.remove(&["misled"])
     }
 
     fn without_a_route(&self) -> Result<()> {

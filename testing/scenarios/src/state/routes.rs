@@ -212,10 +212,11 @@ mod tests {
     use super::*;
 
     /// Routes with the method POST that leave nothing to compare
-    fn without_rows() -> [&'static str; 22] {
+    fn without_rows() -> [&'static str; 23] {
         [
             routes::LOOKUP.path,
             routes::TRACE.path,
+            routes::RESOLVE_RECEIVER.path,
             routes::PROBE_IPV6.path,
             routes::TEST_OFFLOADS.path,
             routes::PERF.path,
