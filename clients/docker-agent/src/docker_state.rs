@@ -38,6 +38,7 @@ impl ObservedState {
 
     pub(crate) fn forget(&self, is_removed: impl Fn(&str) -> bool) {
         self.lock().retain(|id, _container| !is_removed(id));
+        self.report_soon();
     }
 
     pub(crate) fn report_soon(&self) {
@@ -147,9 +148,17 @@ fn describe<'a>(containers: impl Iterator<Item = &'a Container>, networks: &[Net
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt as _;
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_removal_causes_a_report() {
+        let observed = ObservedState::default();
+        observed.forget(|_id| true);
+        assert!(observed.changed.notified().now_or_never().is_some());
+    }
 
     #[test]
     fn running_containers_have_names_and_may_have_open_ports() {

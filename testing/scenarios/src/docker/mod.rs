@@ -50,6 +50,7 @@ pub(crate) mod systemd;
 pub(crate) mod tutorials;
 mod unit_reports;
 mod units;
+mod usual_files;
 pub(crate) mod waiting;
 pub(crate) mod ways;
 pub(crate) mod without_weaved;

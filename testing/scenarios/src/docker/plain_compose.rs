@@ -87,18 +87,25 @@ fn act(lab: &mut Lab) -> Result<()> {
 
     up(&docker1, "--scale db=2 db")?;
     names_follow_health(&docker1, &docker2, inner)?;
-    multicast_keeps_its_network(&docker2)
+    multicast_keeps_its_network(&docker2)?;
+    super::usual_files::work_across_hosts(&docker1, &docker2)
 }
 
 /// Returns true if Docker passes queries on from an internal network of its own driver
-///
-/// The container's name server is a closed port, so its kernel counts each query that Docker sends there.
 fn forwards_from_internal_networks(docker: &Docker) -> Result<bool> {
     let client = docker.direct();
     client.output(&["network", "create", "--internal", "probe"])?;
     client.sleeper("probe", &["--net=probe", "--dns=127.0.0.1"])?;
-    let _unanswered = client.run(&["exec", "probe", "nslookup", "-type=a", "www.example.test."])?;
-    let counters = client.exec("probe", &["cat", "/proc/net/snmp"])?;
+    query_arrives((docker, "probe"), (docker, "probe"))
+}
+
+/// Returns true if a container's query for an external name reaches a container, each given with its host
+///
+/// Nothing listens in the second one, so its kernel counts the query as a datagram for a closed port.
+pub(super) fn query_arrives(client: (&Docker, &str), server: (&Docker, &str)) -> Result<bool> {
+    let lookup = ["exec", client.1, "nslookup", "-type=a", "www.example.test."];
+    let _unanswered = client.0.direct().run(&lookup)?;
+    let counters = server.0.direct().exec(server.1, &["cat", "/proc/net/snmp"])?;
     let mut rows = counters.lines().filter(|row| row.starts_with("Udp:"));
     let to_closed_ports = rows.nth(1).and_then(|values| values.split_whitespace().nth(2));
     Ok(to_closed_ports.context("the container counts no datagrams")? != "0")

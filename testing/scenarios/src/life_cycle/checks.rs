@@ -13,12 +13,15 @@ use lab::wait::scaled;
 
 use super::driver::Driver;
 use super::model::Model;
-use super::step::{ContainerId, HOSTS, HostId};
+use super::step::{ContainerId, HOSTS, HostId, Way};
 use super::symptom::{Holder, Symptom};
 use super::traffic::{Addresses, Traffic, addresses_in};
 
 /// Address of weaved's DNS server on its host
 const NAME_SERVER: (Ipv4Addr, u16) = (Ipv4Addr::LOCALHOST, 6753);
+
+/// Address at which a container on a network of Docker sends its queries
+const DOCKER_RESOLVER: (Ipv4Addr, u16) = (Ipv4Addr::new(127, 0, 0, 11), 53);
 
 /// Time limit for a response of the DNS server
 const RESPONSE: Duration = Duration::from_secs(5);
@@ -62,6 +65,7 @@ impl Checks {
             let wrong_names = self.wrong_names(host, &addresses, driver, model);
             symptoms.extend(wrong_names.with_context(|| format!("DNS on {host}"))?);
         }
+        symptoms.extend(self.missing_inside(&addresses, model));
         let duplicates = duplicates(&addresses, driver)?;
         for container in duplicates.iter().flat_map(Symptom::containers) {
             addresses.remove(&container);
@@ -114,10 +118,7 @@ impl Checks {
         driver: &Driver<'_>,
         model: &Model,
     ) -> Result<Vec<Symptom>> {
-        let bind = || Ok(UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?);
-        let socket = driver.host(host).namespace().enter(bind)?;
-        socket.connect(NAME_SERVER)?;
-        socket.set_read_timeout(Some(scaled(RESPONSE)))?;
+        let socket = driver.host(host).namespace().enter(|| client_of(NAME_SERVER))?;
         let mut symptoms = Vec::new();
         let promises = model.name_promises(host);
         for (promise, kind) in promises
@@ -153,6 +154,26 @@ impl Checks {
         Ok(symptoms)
     }
 
+    /// Asks in each container of a Docker network for its own name in weaved's domain, which Docker does not know
+    fn missing_inside(&self, addresses: &Addresses, model: &Model) -> Vec<Symptom> {
+        let mut symptoms = Vec::new();
+        for (&container, address) in addresses {
+            let spec = model.containers[&container].spec;
+            let is_served = matches!(spec.way, Way::Driver | Way::Project) && model.is_served(spec);
+            let Some(namespace) = self.traffic.namespace_of(container).filter(|_| is_served) else {
+                continue;
+            };
+            let name = container.to_string();
+            let found = lab::namespace::enter(namespace, || client_of(DOCKER_RESOLVER))
+                .and_then(|socket| resolve(&socket, &name, RecordType::A));
+            if !found.as_ref().is_ok_and(|found| found.contains(address)) {
+                let seen = format!("{found:?}");
+                symptoms.push(Symptom::Unresolved { container, seen });
+            }
+        }
+        symptoms
+    }
+
     /// Returns the containers that ever had an address
     fn holders_of(&self, address: Ipv4Addr) -> Vec<ContainerId> {
         let tenures = self
@@ -180,6 +201,14 @@ fn duplicates(addresses: &Addresses, driver: &Driver<'_>) -> Result<Vec<Symptom>
         holders: [pair[0].1, pair[1].1],
     });
     Ok(symptoms.collect())
+}
+
+/// Opens a socket for queries to a server, in the calling thread's network namespace
+fn client_of(server: (Ipv4Addr, u16)) -> Result<UdpSocket> {
+    let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?;
+    socket.connect(server)?;
+    socket.set_read_timeout(Some(scaled(RESPONSE)))?;
+    Ok(socket)
 }
 
 /// Asks without `dig`: a check has dozens of names, and a guest takes long to start a program

@@ -17,6 +17,8 @@ pub(crate) enum Symptom {
     Absent { container: ContainerId, seen: String },
     /// A selected container does not reach the outside server with the egress address
     Unrouted { container: ContainerId, seen: String },
+    /// A container does not resolve its own name in weaved's domain
+    Unresolved { container: ContainerId, seen: String },
     /// A container has another address than before
     Moved {
         container: ContainerId,
@@ -97,6 +99,7 @@ impl Symptom {
             }
             Self::Absent { container, .. }
             | Self::Unrouted { container, .. }
+            | Self::Unresolved { container, .. }
             | Self::Moved { container, .. }
             | Self::NameMissing {
                 holder: container, ..
@@ -123,6 +126,9 @@ impl fmt::Display for Symptom {
             Self::Passed(connection) => write!(f, "forbidden, but passes: {connection}"),
             Self::Absent { container, seen } => write!(f, "{container} is not on the network: {seen}"),
             Self::Unrouted { container, seen } => write!(f, "the route fails for {container}: {seen}"),
+            Self::Unresolved { container, seen } => {
+                write!(f, "{container} does not resolve its name: {seen}")
+            }
             Self::Moved {
                 container,
                 before,

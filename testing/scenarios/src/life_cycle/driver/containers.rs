@@ -117,7 +117,9 @@ impl Driver<'_> {
     }
 
     pub(super) fn damage(&self, container: ContainerId, model: &Model) -> Result<()> {
-        let script = "nft list tables | sed -n 's/.* weave-.*/delete &/p' | nft -f -; ip -4 address flush to 10.32.0.0/12";
+        // Nobody but weaved can delete a locked table, whose name ends with a space.
+        let script = "nft list tables | sed -n 's/.* weave-[^ ]*$/delete &/p' | nft -f -
+            ip -4 address flush to 10.32.0.0/12";
         let namespace = format!("--net={}", self.namespace_of(container, model)?.display());
         lab::command::run_here(&["nsenter", &namespace, "sh", "-e", "-c", script])?
             .ok()

@@ -179,7 +179,7 @@ impl Model {
     }
 
     /// Returns true if the programs run that serve such a container
-    fn is_served(&self, spec: Spec) -> bool {
+    pub(crate) fn is_served(&self, spec: Spec) -> bool {
         let host = &self.hosts[&spec.host];
         host.runs_weaved && (host.runs_agent || !spec.way.is_docker())
     }
