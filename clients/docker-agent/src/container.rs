@@ -9,7 +9,18 @@ use serde::de::IgnoredAny;
 use serde::{Deserialize, Deserializer};
 
 use crate::dockerd::{DockerError, Dockerd};
-use crate::labels::Labeled;
+
+/// A container of Docker with its labels
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct Labeled {
+    #[serde(default)]
+    pub(crate) id: String,
+    /// Id of its image
+    #[serde(rename = "ImageID", default)]
+    pub(crate) image: String,
+    pub(crate) labels: Option<api::Labels>,
+}
 
 /// Inspection of a container
 #[derive(Debug, Default, Deserialize)]

@@ -13,8 +13,8 @@ use tokio::time::{Instant, timeout};
 
 use crate::container::Container;
 use crate::container_names::in_docker;
-use crate::endpoint_cache::EndpointCache;
-use crate::failed_starts::Phase;
+use crate::network_list::NetworkList;
+use crate::records::{Phase, Records};
 
 /// Maximum number of starts in a report; the status shows fewer
 const MAX_STARTS: usize = 256;
@@ -51,8 +51,12 @@ impl ObservedState {
 }
 
 /// Reports until it is dropped; a state that is not empty is repeated, since weaved does not store it
-pub(crate) async fn keep_reporting(cache: Arc<EndpointCache>, weaved: Client) {
-    let observed = &cache.docker_state;
+pub(crate) async fn keep_reporting(
+    observed: &ObservedState,
+    networks: &NetworkList,
+    records: &Records,
+    weaved: &Client,
+) {
     let mut state = DockerState::default();
     let mut last: Option<(Instant, DockerState)> = None;
     loop {
@@ -62,11 +66,11 @@ pub(crate) async fn keep_reporting(cache: Arc<EndpointCache>, weaved: Client) {
         {
             state = describe(
                 observed.lock().values().map(|container| &**container),
-                &cache.network_list.all(),
+                &networks.all(),
             );
         }
-        state.pending_starts = starts(&cache, Phase::Pending);
-        state.failed_starts = starts(&cache, Phase::Failed);
+        state.pending_starts = starts(records, Phase::Pending);
+        state.failed_starts = starts(records, Phase::Failed);
         if last
             .as_ref()
             .is_none_or(|(time, last)| *last != state || is_repeated(&state, time.elapsed()))
@@ -87,8 +91,8 @@ fn is_repeated(state: &DockerState, age: Duration) -> bool {
     has_faults || changes_answers || (age >= REPEAT && *state != DockerState::default())
 }
 
-fn starts(cache: &EndpointCache, phase: Phase) -> BTreeMap<String, String> {
-    let stored = cache.records.get();
+fn starts(records: &Records, phase: Phase) -> BTreeMap<String, String> {
+    let stored = records.get();
     let records = stored.starts.values().filter(|record| record.phase == phase);
     records
         .take(MAX_STARTS)

@@ -1,6 +1,6 @@
 //! State of containers and their endpoints between calls.
 
-mod multicast;
+mod removals;
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
@@ -11,20 +11,20 @@ use std::time::{Duration, Instant};
 use api::InterfaceNaming;
 use api_client::ClientError;
 use model::{ContainerId, IfName};
-use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
-pub(crate) use self::multicast::MulticastChoice;
-use self::multicast::{MulticastInterfaces, usable_networks};
+use self::removals::MissedRemovals;
+pub(crate) use self::removals::Removal;
 use crate::container::Container;
 use crate::container_names::Names;
 use crate::docker_state::ObservedState;
 use crate::failed_starts::Refusals;
 use crate::last_addresses::LastAddresses;
+use crate::multicast::{MulticastChoice, MulticastInterfaces, usable_networks};
 use crate::network_list::NetworkList;
 use crate::owners::Owners;
 use crate::records::Records;
-use crate::removals::MissedRemovals;
+use crate::start_plan::NetworkTraits;
 
 /// Time from a request to start a container until Docker calls the driver, at most
 const START: Duration = Duration::from_secs(10);
@@ -59,28 +59,6 @@ struct State {
     failed_waits: BTreeMap<ContainerId, (Instant, ClientError)>,
     /// The last inspections of containers that use the driver without the proxy, by Docker's names of them
     inspected: BTreeMap<String, Arc<Container>>,
-}
-
-/// Settings of a network that Docker does not repeat for its endpoints
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct NetworkTraits {
-    pub(crate) mtu: Option<u16>,
-    pub(crate) has_multicast: bool,
-    pub(crate) is_internal: bool,
-    pub(crate) interface_prefix: Option<String>,
-    /// The address for published ports, if a start that ignores it is refused; networks of earlier releases have none
-    pub(crate) enforced_binding: Option<IpAddr>,
-}
-
-impl NetworkTraits {
-    /// Settings of a network without options
-    pub(crate) const USUAL: Self = Self {
-        mtu: None,
-        has_multicast: true,
-        is_internal: false,
-        interface_prefix: None,
-        enforced_binding: None,
-    };
 }
 
 /// An endpoint of Docker
@@ -200,7 +178,7 @@ impl EndpointCache {
     /// Returns the path of a container's `/etc/hosts` on the host, if the root directory is known
     pub(crate) fn hosts_path(&self, container: &ContainerId) -> Option<PathBuf> {
         let state = self.lock();
-        crate::plugin::hosts_path(state.docker_root.as_deref()?, container.as_str())
+        crate::hosts::path(state.docker_root.as_deref()?, container.as_str())
     }
 
     /// Stores an endpoint, and removes other endpoints of the same container

@@ -27,11 +27,12 @@ use tokio::time::Instant;
 use crate::body::error_line;
 use crate::container::{Container, is_user_defined};
 use crate::dockerd::{DockerError, Dockerd, Event, Events};
-use crate::endpoint_cache::{EndpointCache, NetworkTraits};
+use crate::endpoint_cache::EndpointCache;
 use crate::images::Images;
 use crate::network::{self, DRIVER};
 use crate::network_list::ReportError;
 use crate::policy::Policies;
+use crate::start_plan::NetworkTraits;
 use crate::weaved::user_message;
 
 /// Pauses between attempts to reach Docker: the first, and the longest

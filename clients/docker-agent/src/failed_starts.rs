@@ -11,40 +11,14 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use serde::{Deserialize, Serialize};
-
 use crate::container::Container;
 use crate::last_addresses::DEFERRED;
 use crate::network::DRIVER;
-use crate::records::Records;
+use crate::records::{Phase, Records, StartRecord};
 use crate::weaved::UNAVAILABLE;
 
 /// Number of the driver's refusals that wait to be found in a container
 const MAX_REFUSALS: usize = 256;
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct StartRecord {
-    pub(crate) name: String,
-    pub(crate) phase: Phase,
-    pub(crate) error: String,
-    /// The container's last successful start; after another one, this record is void
-    started_at: String,
-    noted_unix_ns: u128,
-    /// With the policy `always`, a stop holds only until Docker starts again
-    #[serde(default)]
-    restarts_always: bool,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Phase {
-    /// weave-docker will start the container
-    Pending,
-    /// Another attempt would fail too
-    Failed,
-    /// The user has stopped the container
-    Canceled,
-}
 
 /// The latest errors that the driver has returned, each with the phase that it leads to
 #[derive(Debug, Default)]

@@ -7,8 +7,8 @@ use api::{ImageLabels, Labels};
 use serde::Deserialize;
 
 use crate::body::error_line;
+use crate::container::Labeled;
 use crate::dockerd::{DockerError, Dockerd, percent_encoded};
-use crate::labels::Labeled;
 
 /// Maximum number of images whose labels are stored
 const LIMIT: usize = 1024;

@@ -12,23 +12,12 @@ use serde::Deserialize;
 use serde_json::json;
 use tokio::sync::OnceCell;
 
+use crate::container::Labeled;
 use crate::dockerd::{Dockerd, percent_encoded};
 use crate::images::Images;
 
 /// Time for which a start waits for Docker, which does not answer while it restores its containers
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
-
-/// A container of Docker with its labels
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct Labeled {
-    #[serde(default)]
-    pub(crate) id: String,
-    /// Id of its image
-    #[serde(rename = "ImageID", default)]
-    pub(crate) image: String,
-    pub(crate) labels: Option<Labels>,
-}
 
 /// Tells weaved the labels of a container that it knows by `key`; `ahead` of its interface, they wait for that
 pub(crate) async fn send(

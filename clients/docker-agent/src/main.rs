@@ -24,18 +24,21 @@ mod endpoint_cache;
 mod events;
 mod failed_starts;
 mod health;
+mod hosts;
 mod images;
 mod labels;
 mod last_addresses;
 mod listen;
+mod multicast;
+mod multicast_route;
 mod network;
 mod network_list;
 mod owners;
 mod plugin;
 mod policy;
+mod poll_interval;
 mod proxy;
 mod records;
-mod removals;
 mod restart_failed;
 mod start_plan;
 mod state_file;
@@ -59,9 +62,10 @@ use crate::endpoint_cache::EndpointCache;
 use crate::events::DockerWatcher;
 use crate::images::Images;
 use crate::listen::{AddressFile, Listener, Tls};
-use crate::plugin::{Driver, DriverSettings};
+use crate::plugin::Driver;
 use crate::policy::{Policies, Settings};
 use crate::restart_failed::FailedStartRetrier;
+use crate::start_plan::DriverSettings;
 
 fn main() -> ExitCode {
     service::answer_version(concat!("weave-docker ", env!("LONG_VERSION")));
@@ -163,7 +167,7 @@ async fn background(docker: Dockerd, weaved: api_client::Client, cache: Arc<Endp
         cache.last_addresses.persist(&weaved),
         cache.records.persist(&weaved),
         docker.times().clone().report(weaved.clone()),
-        docker_state::keep_reporting(Arc::clone(&cache), weaved.clone()),
+        docker_state::keep_reporting(&cache.docker_state, &cache.network_list, &cache.records, &weaved),
         health::keep_reporting(weaved.clone(), docker.clone(), Arc::clone(&cache)),
     );
 }

@@ -10,8 +10,8 @@ use api_client::Client;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
-use crate::endpoint_cache::{MulticastChoice, NetworkTraits};
-use crate::failed_starts::StartRecord;
+use crate::multicast::MulticastChoice;
+use crate::start_plan::NetworkTraits;
 use crate::state_file;
 
 /// The content of the file; each key is an id of Docker
@@ -25,6 +25,31 @@ pub(crate) struct Stored {
     pub(crate) multicast: BTreeMap<String, MulticastChoice>,
     /// The networks that are not usual
     pub(crate) networks: BTreeMap<String, NetworkTraits>,
+}
+
+/// A start that has failed for a reason of the network
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct StartRecord {
+    pub(crate) name: String,
+    pub(crate) phase: Phase,
+    pub(crate) error: String,
+    /// The container's last successful start; after another one, this record is void
+    pub(crate) started_at: String,
+    pub(crate) noted_unix_ns: u128,
+    /// With the policy `always`, a stop holds only until Docker starts again
+    #[serde(default)]
+    pub(crate) restarts_always: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Phase {
+    /// weave-docker will start the container
+    Pending,
+    /// Another attempt would fail too
+    Failed,
+    /// The user has stopped the container
+    Canceled,
 }
 
 /// The stored facts; without [`Self::open`], they are only in memory

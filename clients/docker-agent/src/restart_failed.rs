@@ -17,7 +17,7 @@ use crate::body::error_line;
 use crate::container::Container;
 use crate::dockerd::{DockerError, Dockerd, percent_encoded};
 use crate::endpoint_cache::EndpointCache;
-use crate::failed_starts::Phase;
+use crate::records::Phase;
 use crate::weaved::UNAVAILABLE;
 
 /// Polling interval while weaved or Docker is unavailable

@@ -7,11 +7,42 @@ use docker::create::{INTERNAL_DNS, option};
 use docker::memberships::{Memberships, is_docker_interface};
 use docker::plugin::{CreateEndpoint, Join, RequestedEndpoint};
 use model::{ContainerId, IfName};
+use serde::{Deserialize, Serialize};
 
-use crate::endpoint_cache::NetworkTraits;
-use crate::plugin::DriverSettings;
+/// Options of the driver
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct DriverSettings {
+    /// Containers may get a multicast route
+    pub(crate) multicast: bool,
+    /// Containers get their address on the network in `/etc/hosts`
+    pub(crate) rewrite_hosts: bool,
+    /// The name `ethwe`, and the setting for multicast, are for the interface that the proxy requests
+    pub(crate) as_weave_net: bool,
+}
 
-/// The settings of a new endpoint; see [`Endpoint`](crate::endpoint_cache::Endpoint)
+/// Settings of a network that Docker does not repeat for its endpoints
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct NetworkTraits {
+    pub(crate) mtu: Option<u16>,
+    pub(crate) has_multicast: bool,
+    pub(crate) is_internal: bool,
+    pub(crate) interface_prefix: Option<String>,
+    /// The address for published ports, if a start that ignores it is refused; networks of earlier releases have none
+    pub(crate) enforced_binding: Option<IpAddr>,
+}
+
+impl NetworkTraits {
+    /// Settings of a network without options
+    pub(crate) const USUAL: Self = Self {
+        mtu: None,
+        has_multicast: true,
+        is_internal: false,
+        interface_prefix: None,
+        enforced_binding: None,
+    };
+}
+
+/// The settings of a new endpoint
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct StartPlan {
     pub(crate) naming: InterfaceNaming,

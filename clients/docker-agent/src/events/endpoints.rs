@@ -139,7 +139,7 @@ impl DockerWatcher {
                 container: endpoint.container,
                 netns: container.netns().to_owned(),
             };
-            tokio::spawn(crate::plugin::move_multicast_route(
+            tokio::spawn(crate::multicast_route::move_multicast_route(
                 self.weaved.clone(),
                 Arc::clone(&self.cache),
                 successor,

@@ -18,7 +18,6 @@ use tokio_util::task::TaskTracker;
 
 use super::complete_join::{MovedInterface, complete};
 use super::ipv6::{LatestAddresses, check_pair, own_ipv6, prefix_among};
-use super::multicast::move_multicast_route;
 use super::networks::NewNetworks;
 use super::ownership::Guesses;
 use super::pending_joins::PendingJoins;
@@ -26,27 +25,16 @@ use super::{ipam_error, network_error, reply};
 use crate::addresses::specs;
 use crate::body::{Body, error_line};
 use crate::dockerd::Dockerd;
-use crate::endpoint_cache::{Endpoint, EndpointCache, NetworkTraits};
+use crate::endpoint_cache::{Endpoint, EndpointCache, Removal};
 use crate::events::DockerWatcher;
-use crate::failed_starts::Phase;
 use crate::images::Images;
 use crate::labels::Joiner;
 use crate::last_addresses::{Deferred, LastAddress, exactly};
+use crate::multicast_route::move_multicast_route;
 use crate::owners::LiveEndpoint;
-use crate::removals::Removal;
-use crate::start_plan::{self, StartPlan};
+use crate::records::Phase;
+use crate::start_plan::{self, DriverSettings, NetworkTraits, StartPlan};
 use crate::weaved::{is_temporary, user_message};
-
-/// Options of the driver
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct DriverSettings {
-    /// Containers may get a multicast route
-    pub(crate) multicast: bool,
-    /// Containers get their address on the network in `/etc/hosts`
-    pub(crate) rewrite_hosts: bool,
-    /// The name `ethwe`, and the setting for multicast, are for the interface that the proxy requests
-    pub(crate) as_weave_net: bool,
-}
 
 /// Handles Docker's calls with requests to weaved
 #[derive(Debug)]

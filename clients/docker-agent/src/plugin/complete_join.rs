@@ -10,11 +10,11 @@ use hyper::Method;
 use model::ContainerId;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::hosts::prefer;
 use super::pending_joins::PendingJoin;
-use super::poll_interval::{SLOW_START, poll_interval};
 use crate::dockerd::Dockerd;
 use crate::endpoint_cache::EndpointCache;
+use crate::hosts::prefer;
+use crate::poll_interval::{SLOW_START, poll_interval};
 use crate::weaved::user_message;
 
 /// Time limit, after which Docker must have failed without a call to the driver

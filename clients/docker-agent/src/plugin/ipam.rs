@@ -17,8 +17,8 @@ use ipnetwork::{IpNetwork, Ipv4Network};
 use super::calls::{CallError, Driver};
 use super::reply;
 use crate::body::Body;
+use crate::endpoint_cache::Removal;
 use crate::last_addresses::LastAddress;
-use crate::removals::Removal;
 use crate::weaved::with_address_timeout;
 
 /// Maximum number of addresses to try in a subnet outside the range

@@ -6,7 +6,6 @@
 
 mod calls;
 mod complete_join;
-mod hosts;
 mod ipam;
 mod ipv6;
 mod multicast;
@@ -14,7 +13,6 @@ mod nesting;
 mod networks;
 mod ownership;
 mod pending_joins;
-mod poll_interval;
 #[cfg(test)]
 mod tests;
 
@@ -34,9 +32,7 @@ use tokio::net::UnixStream;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-pub(crate) use self::calls::{Driver, DriverSettings};
-pub(crate) use self::hosts::path as hosts_path;
-pub(crate) use self::multicast::move_multicast_route;
+pub(crate) use self::calls::Driver;
 use crate::body::{Body, error_line, failure, full, read_all};
 use crate::call_times::CallTimes;
 

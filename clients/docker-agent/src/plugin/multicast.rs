@@ -1,20 +1,11 @@
-//! Gives a container's multicast route to its preferred network, and to another one when it leaves that.
+//! Gives a container's multicast route to its preferred network.
 
 use std::net::IpAddr;
-use std::sync::Arc;
-use std::time::Duration;
-
-use api::{JoinRequest, routes};
-use api_client::Client;
-use tokio::time::sleep;
 
 use super::Driver;
-use crate::endpoint_cache::{Endpoint, EndpointCache, MulticastChoice, MulticastSuccessor};
+use crate::endpoint_cache::Endpoint;
 use crate::labels::{self, Joiner};
-use crate::weaved::user_message;
-
-/// Delay before the change: when a container ends, Docker removes all its interfaces, and no change is necessary
-const DELAY: Duration = Duration::from_millis(250);
+use crate::multicast::MulticastChoice;
 
 impl Driver {
     /// Returns true if the interface that joins gets the multicast route of its container
@@ -54,32 +45,5 @@ impl Driver {
             }
         };
         records.get().multicast.get(&id).cloned()
-    }
-}
-
-/// Requests the multicast route for the next interface, unless that was removed, too
-pub(crate) async fn move_multicast_route(
-    weaved: Client,
-    cache: Arc<EndpointCache>,
-    successor: MulticastSuccessor,
-) {
-    sleep(DELAY).await;
-    let Some(Endpoint { naming, .. }) = cache.get(&successor.endpoint) else {
-        return;
-    };
-    let container = successor.container.clone();
-    let request = JoinRequest {
-        container: successor.container,
-        netns: successor.netns,
-        multicast_route: true,
-        naming,
-        dns_server: None,
-    };
-    match weaved.call_with(&routes::JOIN_ENDPOINT, &request).await {
-        Ok(attached) => log::info!("{container} sends multicast through {}", attached.interface),
-        Err(error) => log::warn!(
-            "{container} may have no multicast route: {}",
-            user_message(&error)
-        ),
     }
 }

@@ -26,8 +26,8 @@ use model::ContainerId;
 use super::calls::{CallError, Driver};
 use super::reply;
 use crate::body::Body;
-use crate::endpoint_cache::NetworkTraits;
 use crate::network_list;
+use crate::start_plan::NetworkTraits;
 use crate::weaved::with_address_timeout;
 
 /// Time from the request for a subnet to the creation of its network, at most

@@ -8,7 +8,7 @@ use super::exchange::Exchange;
 use crate::body::{Body, failure, stream};
 use crate::container::Container;
 use crate::dockerd::{DockerError, percent_encoded};
-use crate::failed_starts::Phase;
+use crate::records::Phase;
 
 /// Forwards the request; answers when a cancellation is stored
 pub(super) async fn answer(

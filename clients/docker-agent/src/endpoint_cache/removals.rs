@@ -9,7 +9,7 @@ use api_client::{Client, ClientError};
 use model::ContainerId;
 use tokio::sync::Mutex;
 
-use crate::endpoint_cache::{Endpoint, EndpointCache};
+use super::{Endpoint, EndpointCache};
 use crate::weaved::is_temporary;
 
 /// The removals that weaved has missed, oldest first

@@ -29,7 +29,7 @@ impl MulticastChoice {
 }
 
 /// Returns those of the networks of this driver and of LANs through which a container can send multicast
-pub(super) fn usable_networks<'a>(
+pub(crate) fn usable_networks<'a>(
     container: &Container,
     networks: impl Iterator<Item = &'a Network>,
 ) -> Vec<&'a Network> {
@@ -42,7 +42,7 @@ pub(super) fn usable_networks<'a>(
 
 /// Interfaces that permit multicast, by the path of the container's network namespace
 #[derive(Debug, Default)]
-pub(super) struct MulticastInterfaces(BTreeMap<String, OfContainer>);
+pub(crate) struct MulticastInterfaces(BTreeMap<String, OfContainer>);
 
 #[derive(Debug, Default)]
 struct OfContainer {
@@ -74,7 +74,7 @@ impl OfContainer {
 
 impl MulticastInterfaces {
     /// Adds an interface; returns true if it has the route
-    pub(super) fn add(&mut self, netns: &str, endpoint: &str, network: &str, is_preferred: bool) -> bool {
+    pub(crate) fn add(&mut self, netns: &str, endpoint: &str, network: &str, is_preferred: bool) -> bool {
         let container = self.0.entry(netns.to_owned()).or_default();
         container
             .endpoints
@@ -85,7 +85,7 @@ impl MulticastInterfaces {
         container.with_route.as_deref() == Some(endpoint)
     }
 
-    pub(super) fn has_route(&self, netns: &str) -> bool {
+    pub(crate) fn has_route(&self, netns: &str) -> bool {
         self.0
             .get(netns)
             .is_some_and(|container| container.with_route.is_some())
@@ -94,7 +94,7 @@ impl MulticastInterfaces {
     /// Removes an interface; returns its namespace, and the interface that has the route from now on
     ///
     /// `networks` are those of this driver, and `lan_of` returns a LAN that the container in a namespace can use.
-    pub(super) fn remove<'a>(
+    pub(crate) fn remove<'a>(
         &mut self,
         endpoint: &str,
         networks: &[Network],
@@ -114,7 +114,7 @@ impl MulticastInterfaces {
     }
 
     /// Removes the interfaces for which `is_present` returns false
-    pub(super) fn retain(&mut self, is_present: impl Fn(&str) -> bool) {
+    pub(crate) fn retain(&mut self, is_present: impl Fn(&str) -> bool) {
         self.0.retain(|_netns, container| {
             container
                 .endpoints

@@ -5,10 +5,10 @@ use std::time::Duration;
 /// Maximum duration of a start on a host with free CPU time
 const USUAL_START: Duration = Duration::from_secs(2);
 /// Maximum duration if many containers start at once on a slow host
-pub(super) const SLOW_START: Duration = Duration::from_secs(30);
+pub(crate) const SLOW_START: Duration = Duration::from_secs(30);
 
 /// Returns the time until the next check
-pub(super) fn poll_interval(elapsed: Duration) -> Duration {
+pub(crate) fn poll_interval(elapsed: Duration) -> Duration {
     Duration::from_millis(match elapsed {
         elapsed if elapsed < USUAL_START => 3,
         elapsed if elapsed < SLOW_START => 100,

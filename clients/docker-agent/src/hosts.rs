@@ -12,7 +12,7 @@ use std::pin::pin;
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::poll_interval::{SLOW_START, poll_interval};
+use crate::poll_interval::{SLOW_START, poll_interval};
 
 /// Returns the path of a container's `/etc/hosts` on the host
 pub(crate) fn path(docker_root: &Path, container: &str) -> Option<PathBuf> {
@@ -24,7 +24,7 @@ pub(crate) fn path(docker_root: &Path, container: &str) -> Option<PathBuf> {
 /// Keeps the line with this address in the first place until `start` has ended and Docker has written the line
 ///
 /// Docker 26 and 27 write the whole file again when the namespace exists, and once more just before the process runs.
-pub(super) async fn prefer(path: &Path, address: IpAddr, start: impl Future<Output = ()>) -> io::Result<()> {
+pub(crate) async fn prefer(path: &Path, address: IpAddr, start: impl Future<Output = ()>) -> io::Result<()> {
     let mut start = pin!(timeout(SLOW_START, start));
     let mut last_move = Instant::now();
     while timeout(poll_interval(last_move.elapsed()), &mut start)
