@@ -280,7 +280,7 @@ pub(crate) const DNS_LOOKUP: &str = "\
 EXAMPLES:
   weavectl dns-lookup c1
   weavectl dns-lookup c1.weave.local
-  weavectl dns-lookup db.prod_back         only the addresses on this network";
+  weavectl dns-lookup c1.weave             only its addresses on the network weave";
 
 pub(crate) const RUN: &str = "\
 EXAMPLES:

@@ -37,7 +37,7 @@ impl Names {
             Some(container.hostname()).filter(|name| !is_by_proxy || container.id().starts_with(name));
         // Docker 20.10 adds the hostname as an alias, and Compose the container's own name.
         let original = match is_by_proxy {
-            true => connected.docker_name().and(connected.name()),
+            true => connected.name().filter(|_name| connected.docker_name().is_some()),
             false => own.as_deref(),
         };
         let aliases = connected

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::{ContainerSpec, LabelChange, LabelWriter, Labels, routes};
+use api::{ContainerSpec, LabelChange, LabelWriter, routes};
 use api_client::{Client, ClientError};
 use docker::plugin::Join;
 use model::ContainerId;

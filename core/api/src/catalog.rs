@@ -98,7 +98,7 @@ catalog! {
         "Remove the cause in the message, and start the container again.";
     PORTS_OPEN = "ports_open", Error, Container, probe: false, "docker-reference.md",
         "A container publishes ports on all addresses of its host, although its network names one.",
-        "Write that address into each published port, or create the container again through the proxy.";
+        "Write that address into each published port, and create the container again.";
     SETTING_IGNORED = "setting_ignored", Warning, Unknown, probe: false, "docker-reference.md",
         "A setting of a Docker network or container lacks the effect that it has with Docker's bridge driver.",
         "Follow the message, or leave the setting out.";

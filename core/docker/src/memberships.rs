@@ -120,8 +120,8 @@ pub fn open_ports(network: &str, address: IpAddr) -> String {
     let host = std::net::SocketAddr::new(address, 8080);
     format!(
         "the network {network} asks for ports on {address}, but Docker publishes those of this container on all \
-         addresses; write the address into each port, as in {host}:80, or create the container again through the \
-         proxy, without --publish-all"
+         addresses; write the address into each port, as in {host}:80; the proxy does that only for a network that \
+         the container is created with, and not for --publish-all"
     )
 }
 

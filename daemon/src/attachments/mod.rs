@@ -64,6 +64,7 @@ pub(crate) use self::inherited_labels::inherit_labels;
 use self::kept_labels::KeptLabels;
 use self::locks::{Guard, Key, Locks};
 pub(crate) use self::podman_names::PODMAN_PREFIX;
+pub(crate) use self::record::is_running;
 pub(crate) use self::repair::Scope;
 use self::transitions::not_attached;
 pub(crate) use self::unrecorded::{correct_records, is_assigned};
@@ -429,7 +430,7 @@ impl Attachments {
             addresses: wanted.clone(),
         };
         let plan = detach.plan(&inner.links).await.map_err(detach_error)?;
-        if record::is_running(&record) {
+        if is_running(&record) {
             refuse_moved(&record, &wanted, plan.steps())?;
         }
         let mut detached = plan.apply(&inner.links).await.map_err(detach_error)?;

@@ -26,7 +26,7 @@ pub(super) async fn find_again(record: &mut Record, links: &Links) {
 }
 
 /// Returns true unless the container has left the namespace where it was attached
-pub(super) fn is_running(record: &Record) -> bool {
+pub(crate) fn is_running(record: &Record) -> bool {
     let (Some(location), Some(path)) = (&record.location, &record.netns) else {
         return false;
     };

@@ -84,9 +84,9 @@ impl Site {
                     .any(|found| found.name == device.name && found.addresses.iter().any(is_it));
                 Ok(PRESENT.filter(|_present| has_it))
             }
-            Item::Route(..) | Item::Ipv6Multicast(_) | Item::OwnArpOnly(_) | Item::NetworkNames(_) => {
-                Ok(PRESENT)
-            }
+            Item::Route(..) | Item::Ipv6Multicast(_) | Item::OwnArpOnly(_) => Ok(PRESENT),
+            // Nobody can change its table, but its server has to end with the container.
+            Item::NetworkNames(_) => self.open().map(|_netns| PRESENT),
             Item::Routing(wanted) => {
                 let links = self.links().await?;
                 let is_intact =

@@ -22,7 +22,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::addresses::address_pool;
-use crate::attachments::{Attachments, Scope};
+use crate::attachments::{Attachments, Scope, is_running};
 use crate::host_leg::HostLeg;
 use crate::namespaces::{self, Depth, Namespaces};
 use crate::reconcile::big_tcp::PacketSizer;
@@ -159,7 +159,8 @@ impl Reconciler {
         }
         // Rules come first, since a container is open without them. A repaired interface changes its record, and so
         // starts another round.
-        self.converge_containers(std::mem::replace(&mut work.rules, Scope::NONE))
+        let rules = std::mem::replace(&mut work.rules, Scope::NONE);
+        self.converge_containers(&rules, work.devices.as_ref().unwrap_or(&Scope::NONE))
             .await;
         if std::mem::take(&mut work.has_new_prefix) {
             self.host_leg.follow_prefix().await;
@@ -189,19 +190,29 @@ impl Reconciler {
         if is_complete { check } else { Some(RETRY) }
     }
 
-    async fn converge_containers(&self, scope: Scope) {
+    /// Verifies the containers whose rules have changed, and those that have ended with a change of their devices
+    async fn converge_containers(&self, new_rules: &Scope, new_devices: &Scope) {
         let mut verified = BTreeSet::new();
-        if scope != Scope::NONE {
+        if *new_rules != Scope::NONE || *new_devices != Scope::NONE {
             let devices = self.links.devices().await.unwrap_or_default();
-            let ports = devices.iter().filter(|device| scope.includes(device.peer_netns));
-            let ports = BTreeSet::from_iter(ports.map(|port| port.index));
-            let records = self.namespaces.sources().records.borrow();
-            let locations = records.iter().filter_map(|record| record.location.as_ref());
-            verified.extend(
-                locations
-                    .filter(|location| ports.contains(&location.host_index))
-                    .map(|location| location.netns),
-            );
+            let ports_in = |scope: &Scope| {
+                let ports = devices.iter().filter(|device| scope.includes(device.peer_netns));
+                BTreeSet::from_iter(ports.map(|port| port.index))
+            };
+            let (with_new_rules, with_new_devices) = (ports_in(new_rules), ports_in(new_devices));
+            let records = self.namespaces.sources().records.borrow().clone();
+            for record in records.iter() {
+                let Some(location) = &record.location else {
+                    continue;
+                };
+                // The sockets of a name server would keep an ended container's namespace, and so its interface.
+                let has_server = record.docker_sandbox.is_some() || record.dns_server.is_some();
+                let has_ended =
+                    has_server && with_new_devices.contains(&location.host_index) && !is_running(record);
+                if has_ended || with_new_rules.contains(&location.host_index) {
+                    verified.insert(location.netns);
+                }
+            }
         }
         self.namespaces.converge_containers(&verified).await;
     }

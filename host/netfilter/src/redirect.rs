@@ -18,6 +18,8 @@ const NAME: &str = "weave-dns";
 
 /// Priority before conntrack, and so before Docker's own NAT
 const RAW: i32 = -300;
+/// Priority after source NAT
+const AFTER_NAT: i32 = 200;
 const BEFORE_DOCKER: &str = "weave-names";
 const LOOPBACK: IpNetwork =
     IpNetwork::V4(Ipv4Network::new_checked(Ipv4Addr::new(127, 0, 0, 0), 8).expect("a valid length"));
@@ -50,31 +52,40 @@ pub fn dns_queries(server: Ipv4Addr, udp: u16, tcp: u16) -> Result<(), TableErro
 
 /// Sends the queries for Docker's resolver to other ports of its address, except those from `exempt`
 ///
-/// The rules keep no state. With NAT, a client that keeps its socket, as nginx does, would stay with a server that has
-/// ended. It blocks, and acts in the calling thread's network namespace.
+/// The port changes outside conntrack's view: for a query before it, and for a reply after it. With NAT, a client that
+/// keeps its socket, as nginx does, would stay with a server that has ended. Untracked packets would not pass a
+/// stateful firewall of the container. It blocks, and acts in the calling thread's network namespace.
 pub fn before_docker(to: Redirection, exempt: Ipv4Addr) -> Result<HeldTable, TableError> {
     let server = to.server.into();
-    let mut rules = Vec::new();
+    // All other packets of the container end at the first rule.
+    let mut queries = vec![vec![Ip::V4.destination().is_outside(LOOPBACK), ACCEPT]];
+    let mut replies = vec![vec![Ip::V4.source().is_not(&server), ACCEPT]];
+    let mut kept = Vec::new();
     for (protocol, port) in [(PortProtocol::Udp, to.udp), (PortProtocol::Tcp, to.tcp)] {
-        rules.push(vec![
+        queries.push(vec![
             Ip::V4.destination().is(&server),
             Ip::V4.source().is_not(&exempt.into()),
             to_port(protocol, DOMAIN_PORT),
             Statement::SetPort(End::Destination, port),
-            Statement::Notrack,
             ACCEPT,
         ]);
-        rules.push(vec![
-            Ip::V4.source().is(&server),
+        // This changes nothing, but keeps a container's rule for all its traffic, as of a proxy, from taking the query.
+        kept.push(vec![
+            Ip::V4.destination().is(&server),
+            to_port(protocol, port),
+            Statement::Redirect((to.server, port).into()),
+        ]);
+        replies.push(vec![
             End::Source.port(protocol).is(&port),
             Statement::SetPort(End::Source, DOMAIN_PORT),
-            Statement::Notrack,
             ACCEPT,
         ]);
     }
-    // All other packets of the container end at the first rule.
-    rules.insert(0, vec![Ip::V4.destination().is_outside(LOOPBACK), ACCEPT]);
-    let table = Table::default().with_chain(ChainKind::Filter, Hook::Output, RAW, rules);
+    let mut table = Table::default()
+        .with_chain(ChainKind::Filter, Hook::Output, RAW, queries)
+        .with_chain(ChainKind::Filter, Hook::Postrouting, AFTER_NAT, replies);
+    let kept = Chain::base(ChainKind::Nat, Hook::Output, DSTNAT - 1, kept);
+    table.chains.insert("kept".to_owned(), kept);
     GuestTable::for_version(Ip::V4, BEFORE_DOCKER).hold(to.udp, &table)
 }
 

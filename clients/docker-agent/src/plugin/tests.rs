@@ -31,7 +31,7 @@ impl Setup {
             Dockerd::new(DockerHost::Unix(directory.path().join("docker.sock"))),
             Arc::new(EndpointCache::default()),
             Arc::default(),
-            super::DriverSettings {
+            crate::start_plan::DriverSettings {
                 multicast: true,
                 rewrite_hosts: true,
                 as_weave_net: false,

@@ -386,6 +386,13 @@ fn add_ipv6(
 }
 
 fn decide_ipv6_reverse<'a>(name: &str, zone: &'a Zone) -> Decision<'a> {
+    let holder = reverse::ipv6_address(name).and_then(|wanted| {
+        let mut of_networks = zone.hints().ipv6_addresses.iter();
+        of_networks.find_map(|(ipv4, ipv6)| (*ipv6 == wanted).then_some(*ipv4))
+    });
+    if let Some(host) = holder.and_then(|ipv4| zone.host(ipv4)) {
+        return Decision::Found(Data::Host(host), Some(reverse::IPV6_LABELS));
+    }
     let authority = Some(reverse::PREFIX_LABELS);
     match zone
         .ipv6_prefix()

@@ -77,6 +77,19 @@ pub(super) const PREFIX_LABELS: usize = PREFIX_DIGITS + 2;
 const PREFIX_DIGITS: usize = Ipv6Prefix::LENGTH as usize / 4;
 const ADDRESS_DIGITS: usize = 32;
 
+/// Number of labels of the reverse name of an IPv6 address
+pub(super) const IPV6_LABELS: usize = ADDRESS_DIGITS + 2;
+
+/// Returns the IPv6 address with this reverse name, in lower case
+pub(super) fn ipv6_address(name: &str) -> Option<Ipv6Addr> {
+    let labels = name.strip_suffix(".ip6.arpa")?.rsplit('.');
+    let mut digits = labels
+        .clone()
+        .map(|label| label.parse::<char>().ok()?.to_digit(16));
+    let bits = digits.try_fold(0, |bits: u128, digit| Some(bits << 4 | u128::from(digit?)))?;
+    (labels.count() == ADDRESS_DIGITS).then_some(Ipv6Addr::from_bits(bits))
+}
+
 /// Name at or below the reverse name of the IPv6 prefix
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum BelowPrefix {

@@ -35,8 +35,12 @@ impl Copied {
         let hostname: String = container.read("Hostname")?;
         let full_name = format!("{hostname}.{}", container.read::<String>("Domainname")?);
         let full_name = full_name.trim_end_matches('.');
-        // Unlike a replica with `--hostname`, a copy also has the name servers and the log driver of the original.
-        let is_inspected = !host.read::<Vec<IgnoredAny>>("Dns")?.is_empty()
+        // Unlike a replica with `--hostname`, a copy also has the DNS settings and the log driver of the original.
+        let is_set = |field| {
+            host.read::<Vec<IgnoredAny>>(field)
+                .is_some_and(|list| !list.is_empty())
+        };
+        let is_inspected = (is_set("Dns") || is_set("DnsSearch"))
             && !host.object("LogConfig")?.read::<String>("Type")?.is_empty();
         let has_hostname = match has_options {
             true => {
@@ -116,8 +120,17 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_keeps_its_hostname() {
-        let request = br#"{"Hostname":"web","Domainname":"weave.local","HostConfig":{"Dns":["172.17.0.1"]}}"#;
-        assert!(Copied::parse(request, "weave", |_hostname| true).is_none());
+    fn only_a_replica_keeps_its_hostname() {
+        let log = json!({"Type": "json-file"});
+        for (host_config, is_copy) in [
+            (json!({"Dns": ["172.17.0.1"]}), false),
+            (json!({"LogConfig": log}), false),
+            (json!({"Dns": ["172.17.0.1"], "LogConfig": log}), true),
+            (json!({"DnsSearch": ["weave.local."], "LogConfig": log}), true),
+        ] {
+            let request = json!({"Hostname": "web", "Domainname": "weave.local", "HostConfig": host_config});
+            let copied = Copied::parse(request.to_string().as_bytes(), "weave", |_hostname| true);
+            assert_eq!(copied.is_some(), is_copy, "{host_config}");
+        }
     }
 }

@@ -42,7 +42,7 @@ fn act(lab: &mut Lab) -> Result<()> {
         known(&docker1, &docker2, name, &[address])?;
     }
     let id = client1.inspect("c1")?["Id"].as_str().context("no id")?.to_owned();
-    known(&docker1, &docker2, id.get(..12).context("no id")?, &[])?;
+    known(&docker1, &docker2, id.get(..12).context("no id")?, &[first])?;
     client2.ping("c2", "c1.weave.local")?;
 
     // Connected to a second network while running, like compose does.

@@ -147,7 +147,7 @@ fn left_alone(docker1: &Docker) -> Result<()> {
         Case {
             options: &["--net=mine"],
             flags: &[],
-            warned: "dns-args",
+            warned: "",
         },
         Case {
             options: &["--net=none"],

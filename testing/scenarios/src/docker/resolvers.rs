@@ -194,6 +194,14 @@ impl Site {
         dig("direct", "+tcp www.example.test", WWW.to_string())?;
         direct.exec("direct", &["/bin/httpd", "-p", "53"])?;
 
+        // The firewall is stateful, and a proxy takes all new connections, as in the images of VPN clients and of Tor.
+        self.docker.sh(&format!(
+            "nsenter --target={} --net sh -ec 'iptables -A OUTPUT -m conntrack --ctstate NEW,ESTABLISHED -j ACCEPT
+                iptables -P OUTPUT DROP; iptables -t nat -A OUTPUT -p tcp -j REDIRECT --to-ports 9040'",
+            direct.pid("direct")?
+        ))?;
+        dig("direct", "+tcp db", database.to_string()).context("behind its own firewall")?;
+
         // A container of this host comes first, on a network of any driver, but only for its neighbors.
         direct.sleeper("cache", &["--net=plain"])?;
         dig(
@@ -217,7 +225,11 @@ impl Site {
             .context("weaved is killed")?;
         self.docker.host().launch(&Launch::plain().peer(self.peer))?;
         dig("direct", "db", database.to_string()).context("weaved has restarted")?;
-        direct.remove(&["own", "direct", "later", "attached"])
+        direct.remove(&["own", "direct", "later", "attached"])?;
+        wait_until("weaved lets go of the removed containers", PATIENCE, || {
+            Ok(!self.docker.host().ctl(&["ps"])?.contains("attached"))
+        })
+        .map(drop)
     }
 
     /// Lists name the network of `db`, and show its default hostname only on request

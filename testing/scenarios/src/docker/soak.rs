@@ -63,8 +63,11 @@ impl Usage {
         let count = |directory: &str| {
             Ok::<_, std::io::Error>(fs::read_dir(format!("{process}/{directory}"))?.count())
         };
+        // weaved creates this port some time after its start, so one that has just restarted may lack it.
+        let mut devices = host.namespace().devices()?;
+        devices.retain(|name| name != "vethwe-probe");
         Ok(Self {
-            devices: host.namespace().devices()?.len(),
+            devices: devices.len(),
             descriptors: count("fd")?,
             threads: count("task")?,
             memory_kb: host.weaved_kilobytes()?,

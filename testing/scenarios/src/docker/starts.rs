@@ -201,10 +201,14 @@ fn check_container(docker: &Docker, after: After) -> Result<()> {
             .strip_suffix(&[Value::from("127.0.0.67")])
             .unwrap_or(servers);
         match after.dns {
-            Dns::Kept => ensure!(
-                servers.len() == 1 && servers != [Value::from("9.9.9.9")],
-                "the name servers are {servers:?}"
-            ),
+            Dns::Kept => {
+                ensure!(
+                    servers != [Value::from("9.9.9.9")] && host["DnsSearch"][0] == "weave.local",
+                    "the name servers are {servers:?}, and the search domains {}",
+                    host["DnsSearch"]
+                );
+                super::projects::resolves(docker, "c1", "c1", &[client.address("c1")?])?;
+            }
             Dns::Own => ensure!(
                 servers == [Value::from("9.9.9.9")],
                 "the name servers are {servers:?}"

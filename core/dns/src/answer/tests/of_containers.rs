@@ -45,7 +45,15 @@ fn a_container_gets_the_addresses_that_it_means() {
 fn docker_gets_the_names_that_the_zone_lacks() {
     let zone = zone_with_projects();
     let rng = &mut StdRng::seed_from_u64(1);
+    let reverse = format!("7.{}1.0.0.0.0.0.d.f.ip6.arpa", "0.".repeat(23));
     for (client, name, kind, before, after) in [
+        (
+            SHOP,
+            &*reverse,
+            RecordType::PTR,
+            "api.example.com.weave.local.",
+            "forwarded",
+        ),
         (SHOP, "db", RecordType::A, "10.33.0.1", "10.33.0.1"),
         (SHOP, "db", RecordType::AAAA, "fd00:1::7", "fd00:1::7"),
         (BLOG, "db", RecordType::AAAA, "", ""),
