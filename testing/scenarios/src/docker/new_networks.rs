@@ -165,10 +165,15 @@ fn ports_stay_on_loopback(docker: &Docker) -> Result<()> {
         addresses == ["127.0.0.1:8081", "127.0.0.1:8082"].into(),
         "{listening}"
     );
-    docker
-        .direct()
-        .exec("admin", &["ip", "link", "show", "net0"])
-        .map(drop)
+    let with_name = "--net=name=private,driver-opt=com.docker.network.endpoint.ifname=lan0";
+    docker.direct().sleeper("named", &[with_name])?;
+    for (container, interface) in [("admin", "net0"), ("named", "lan0")] {
+        wait_until(&format!("{container} has {interface}"), PATIENCE, || {
+            let interfaces = docker.direct().interfaces(container)?;
+            Ok(interfaces.iter().any(|name| name == interface))
+        })?;
+    }
+    Ok(())
 }
 
 /// A container in the very subnet turns the refusal into a warning, as a partition would prevent it
