@@ -3,7 +3,7 @@
 use anyhow::{Context as _, Result, ensure};
 use api::routes;
 use lab::site::{Site, on_one_network};
-use lab::topology::{Container, ETHERNET, Host, Lab};
+use lab::topology::{Container, ETHERNET, Lab};
 use lab::wait::{Look, PATIENCE, wait_for, wait_until};
 use lab::weave::Launch;
 use serde_json::{Value, json};
@@ -73,7 +73,7 @@ fn rows() -> Vec<Row> {
         // Outside the range, because the hold of an address for a container that ended does not outlast weaved.
         row(routes::CREATE_ENDPOINT.path, |_| Ok(json!({"container": "e", "addresses": ["10.9.1.1/24"], "name": "end"}))),
         row(routes::JOIN_ENDPOINT.path, Stage::move_endpoint),
-        row(routes::SET_ENDPOINT_OPTIONS.path, |it| Ok(json!({"container": "e", "netns": it.netns(), "serves_names": true}))),
+        row(routes::SET_ENDPOINT_OPTIONS.path, |it| Ok(json!({"container": "e", "netns": it.guest.namespace().path(), "serves_names": true}))),
         row(routes::DELETE_ENDPOINT.path, |_| Ok(json!({"container": "e"}))),
         row(routes::FORGET_CONTAINER.path, Stage::end_container),
         row(routes::ABANDON_ENDPOINT.path, |it| it.create_endpoint("10.9.2.1/24")),
@@ -100,23 +100,28 @@ fn act(lab: &mut Lab) -> Result<()> {
     for (number, Row { path, body }) in rows().into_iter().enumerate() {
         let survives = || {
             let body = body(&stage)?;
-            let before = snapshot(host)?;
+            let before = snapshot(&stage)?;
             call(host, path, Some(&body))?;
             if path == routes::REMOVE_PEERS.path {
                 // The heir takes the addresses over a second later.
                 wait_until("one owner", PATIENCE, || Ok(host.ipam()?.owners.len() == 1))?;
+            }
+            if path == routes::DELETE_ENDPOINT.path {
+                wait_until("its name server ends", PATIENCE, || {
+                    Ok(snapshot(&stage)?["serves_names"] == false)
+                })?;
             }
             if path == routes::CONNECT.path {
                 wait_until("the peer has its reserve", PATIENCE, || {
                     Ok(host.ipam()?.owners.len() == 2)
                 })?;
             }
-            let acknowledged = snapshot(host)?;
+            let acknowledged = snapshot(&stage)?;
             host.kill_weaved()?;
             ensure!(acknowledged != before, "no effect on {before}");
             host.launch(&launch)?;
             wait_for(&acknowledged.to_string(), PATIENCE, || {
-                Ok(match snapshot(host)? {
+                Ok(match snapshot(&stage)? {
                     found if found == acknowledged => Look::Done(()),
                     found => Look::NotYet(found.to_string()),
                 })
@@ -128,7 +133,8 @@ fn act(lab: &mut Lab) -> Result<()> {
 }
 
 /// Returns all that the routes can change
-fn snapshot(host: &Host) -> Result<Value> {
+fn snapshot(stage: &Stage) -> Result<Value> {
+    let host = &stage.site.host;
     let report = call(host, routes::REPORT.path, None)?;
     let status = &report["status"];
     let mut snapshot = lasting(&report);
@@ -148,6 +154,8 @@ fn snapshot(host: &Host) -> Result<Value> {
     .into();
     snapshot["password"] = status["security"]["password"].clone();
     snapshot["bans"] = project(&status["security"]["banned"], &["/key"]).into();
+    let sockets = stage.guest.namespace().output(&["ss", "--udp", "--listening"])?;
+    snapshot["serves_names"] = sockets.contains("127.0.0.11:").into();
     Ok(snapshot)
 }
 
