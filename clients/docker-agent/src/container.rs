@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use docker::connected::{Connected, Network};
-use docker::memberships::{Connections, Memberships};
+use docker::memberships::{Connections, Memberships, is_user_defined};
 use docker::names::{ContainerNames, in_domain};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Deserializer};
@@ -314,11 +314,6 @@ impl Container {
     pub(crate) fn connected(&self) -> impl Iterator<Item = &Connected> {
         self.network_settings.networks.values().flatten()
     }
-}
-
-/// Returns true for the name of a network that gives its containers Docker's resolver
-pub(crate) fn is_user_defined(network: &str) -> bool {
-    !["bridge", "host", "none"].contains(&network)
 }
 
 /// Deserializes null as the default value

@@ -18,6 +18,7 @@ use std::time::Duration;
 use api::{ContainerRequest, routes};
 use api_client::Client;
 use docker::connected::Networks;
+use docker::memberships::is_user_defined;
 use docker::network::is_driver;
 use model::ContainerId;
 use serde::Deserialize;
@@ -25,7 +26,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::body::error_line;
-use crate::container::{Container, is_user_defined};
+use crate::container::Container;
 use crate::dockerd::{DockerError, Dockerd, Event, Events};
 use crate::endpoint_cache::EndpointCache;
 use crate::images::Images;

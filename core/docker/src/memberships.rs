@@ -81,6 +81,11 @@ impl<'a> Memberships<'a> {
     }
 }
 
+/// Returns true for the name of a network that gives its containers Docker's resolver
+pub fn is_user_defined(network: &str) -> bool {
+    !["bridge", "host", "none"].contains(&network)
+}
+
 /// Returns true for a name that Docker may give to another interface, whose start would fail if it were taken
 pub fn is_docker_interface(name: &str) -> bool {
     name.strip_prefix("eth")
@@ -92,11 +97,12 @@ pub fn requested(body: &[u8]) -> Option<Connections> {
     let (container, _rest) = Object::first(str::from_utf8(body).ok()?)?;
     let mut connections: Connections = container.object("NetworkingConfig")?.read("EndpointsConfig")?;
     let mode: String = container.object("HostConfig")?.read("NetworkMode")?;
-    let is_user_defined = |network: &str| !["", "default", "bridge", "host", "none"].contains(&network);
     if !mode.starts_with("container:") {
         connections.entry(mode).or_default();
     }
-    connections.retain(|network, _settings| is_user_defined(network));
+    // In a request, these two stand for Docker's bridge.
+    let is_default = |network: &str| ["", "default"].contains(&network);
+    connections.retain(|network, _settings| is_user_defined(network) && !is_default(network));
     Some(connections)
 }
 

@@ -7,6 +7,7 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
 use ::docker::connected::{Connected, Network, Networks};
+use ::docker::memberships::is_user_defined;
 use ::docker::names::{ContainerNames, in_domain};
 use anyhow::{Context as _, Result, bail};
 use api::{Attachment, ContainerSpec};
@@ -19,9 +20,6 @@ use crate::netns;
 
 /// Name of our network driver in Docker
 const DRIVER: &str = "weave";
-/// Default networks of Docker, which use other drivers
-const DEFAULT_NETWORKS: [&str; 3] = ["bridge", "host", "none"];
-
 /// A running Docker container
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct DockerContainer {
@@ -305,7 +303,7 @@ impl Inspected {
     /// Returns the ids of networks other than Docker's default ones
     fn custom_networks(&self) -> Vec<&str> {
         let networks = self.network_settings.networks.iter().flatten();
-        let others = networks.filter(|(name, _connected)| !DEFAULT_NETWORKS.contains(&name.as_str()));
+        let others = networks.filter(|(name, _connected)| is_user_defined(name));
         let ids = others.filter_map(|(_name, connected)| Some(connected.as_ref()?.network_id.as_str()));
         ids.filter(|id| !id.is_empty()).collect()
     }

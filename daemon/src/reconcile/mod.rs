@@ -199,7 +199,8 @@ impl Reconciler {
                 let ports = devices.iter().filter(|device| scope.includes(device.peer_netns));
                 BTreeSet::from_iter(ports.map(|port| port.index))
             };
-            let (with_new_rules, with_new_devices) = (ports_in(new_rules), ports_in(new_devices));
+            let with_new_rules = ports_in(new_rules);
+            let with_new_devices = ports_in(new_devices);
             let records = self.namespaces.sources().records.borrow().clone();
             for record in records.iter() {
                 let Some(location) = &record.location else {

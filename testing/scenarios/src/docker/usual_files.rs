@@ -21,7 +21,8 @@ pub(super) fn work_across_hosts(servers: &Docker, clients: &Docker) -> Result<()
     ] {
         prints(clients, "mail-relay-1", line, printed)?;
     }
-    let (relay, resolver) = ((clients, "mail-relay-1"), (servers, "mail-resolver-1"));
+    let relay = (clients, "mail-relay-1");
+    let resolver = (servers, "mail-resolver-1");
     ensure!(
         query_arrives(relay, resolver)?,
         "the file's own resolver is not asked"
