@@ -165,21 +165,19 @@ fn reordered_ones_arrive(lab: &Lab, site1: &Site, site2: &Site, injector: &Injec
     let ear = Ear::open(site2.container.namespace(), 7)?;
     let capturing = capture::start(site1.host.namespace(), &leg.device, &filter, &lab.files())?;
     let kept_back = fault::deafen(&site2.host, &site1.host, Traffic::Udp(PORT), 1000)?;
-    let words: Vec<Vec<u8>> = (0..10_u8).map(|number| vec![number; 20]).collect();
+    // A late weaved would send datagrams of one length as one packet with segments, which the capture cannot repeat.
+    let word = |number: u8| vec![number; 20 + usize::from(number)];
+    let words = Vec::from_iter((0..10).map(word));
     let to = SocketAddrV4::new(site2.address, 7);
     // A late weaved would send all in one datagram, or only after the fault.
-    for half in words.chunks(words.len() / 2) {
+    for word in &words {
         let before = capturing.frames_so_far()?.len();
-        for word in half {
-            speak(
-                site1.container.namespace(),
-                site1.address,
-                to,
-                std::slice::from_ref(word),
-            )?;
-            // With pauses, so that each is a separate datagram on the wire.
-            std::thread::sleep(Duration::from_millis(5));
-        }
+        speak(
+            site1.container.namespace(),
+            site1.address,
+            to,
+            std::slice::from_ref(word),
+        )?;
         wait_until("weaved sends", PATIENCE, || {
             Ok(capturing.frames_so_far()?.len() > before)
         })?;
