@@ -6,6 +6,7 @@
 //! A feature is a [`Topic`]. A host stores and forwards the topics that it does not know like any other, within the
 //! budget of their author.
 
+mod annexes;
 mod merge;
 mod section;
 #[cfg(test)]
@@ -18,6 +19,8 @@ use std::time::Instant;
 
 use model::{PeerName, later};
 
+pub use self::annexes::is_annex;
+use self::annexes::{AUTHOR_ANNEXES, topic_of};
 pub use self::section::Section;
 use self::section::{Entries, Head};
 pub use self::topic::{Lifetime, Topic};
@@ -139,6 +142,9 @@ impl Table {
         let encode = |(key, value): (T::Key, T::Value)| Ok((key.to_string(), serde_json::to_string(&value)?));
         let entries: serde_json::Result<Entries> = entries.into_iter().map(encode).collect();
         let entries = entries.map_err(|error| WriteError::NoJson(error.to_string()))?;
+        if T::HAS_ANNEXES {
+            return self.publish_with_annexes::<T>(entries);
+        }
         if self
             .section(self.name, T::NAME)
             .map_or_else(|| entries.is_empty(), |own| own.entries == entries)
@@ -279,7 +285,14 @@ impl Table {
         self.sections
             .values()
             .map(Arc::as_ref)
-            .filter(move |section| section.head.topic == topic)
+            .filter(move |section| topic_of(&section.head.topic) == topic)
+    }
+
+    fn of_author(&self, author: PeerName) -> impl Iterator<Item = &Section> + Clone {
+        let from_author = self.sections.range((author, String::new())..);
+        from_author
+            .map(|(_id, section)| section.as_ref())
+            .take_while(move |section| section.head.author == author)
     }
 
     fn reaches(&self, host: PeerName) -> bool {
@@ -353,13 +366,12 @@ impl Table {
 
     fn fits_its_author(&self, section: &Section) -> bool {
         let Head { author, topic, .. } = &section.head;
-        let from_author = self
-            .sections
-            .range((*author, String::new())..)
-            .map(|(_id, other)| other.as_ref());
-        let others = from_author
-            .take_while(|other| other.head.author == *author)
-            .filter(|other| other.head.topic != *topic);
+        let others = self.of_author(*author);
+        let others = others
+            .filter(|other| other.head.topic != *topic && is_annex(&other.head.topic) == is_annex(topic));
+        if is_annex(topic) {
+            return others.count() < AUTHOR_ANNEXES && section.weight() <= AUTHOR_BYTES;
+        }
         others.clone().count() < AUTHOR_TOPICS
             && others.chain([section]).map(Section::weight).sum::<usize>() <= AUTHOR_BYTES
     }
@@ -375,7 +387,7 @@ impl Table {
         let [freed, taken] = both.map(|section| section.map_or(0, Section::weight));
         self.bytes = self.bytes.saturating_sub(freed).saturating_add(taken);
         let [before, after] = both.map(|section| section.into_iter().flat_map(|section| &section.entries));
-        if let Some((topic, _lifetime)) = self.known.get_key_value(id.1.as_str())
+        if let Some((topic, _lifetime)) = self.known.get_key_value(topic_of(&id.1))
             && !before.eq(after)
         {
             self.changed.insert(topic);

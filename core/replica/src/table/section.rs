@@ -178,9 +178,13 @@ fn digest(entries: &Entries) -> [u8; 32] {
     *blake3::hash(&encode(entries)).as_bytes()
 }
 
+pub(super) const fn entry_weight(key: &str, value: &str) -> usize {
+    key.len()
+        .saturating_add(value.len())
+        .saturating_add(ENTRY_OVERHEAD)
+}
+
 pub(super) fn weight(entries: &Entries) -> usize {
-    let sizes = entries
-        .iter()
-        .flat_map(|(key, value)| [key.len(), value.len(), ENTRY_OVERHEAD]);
+    let sizes = entries.iter().map(|(key, value)| entry_weight(key, value));
     sizes.fold(SECTION_OVERHEAD, usize::saturating_add)
 }

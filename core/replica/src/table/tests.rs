@@ -229,3 +229,41 @@ fn an_update_has_the_documented_bytes() {
         [[&head[..], &identity(1).key().0, &signature.bytes(), changes].concat()]
     );
 }
+
+struct Archive;
+
+impl Topic for Archive {
+    const NAME: &'static str = "archive";
+    const LIFETIME: Lifetime = Lifetime::UNTIL_REMOVED;
+    const MAX_BYTES: usize = 1 << 10;
+    const HAS_ANNEXES: bool = true;
+    type Key = String;
+    type Value = String;
+}
+
+#[test]
+fn annexes_take_what_exceeds_a_topic_and_leave_their_author_its_budget() {
+    let [mut author, mut reader] = [1, 2].map(|host| table(host).with_topic::<Archive>());
+    let pages = |keys: std::ops::Range<u32>| keys.map(|key| (format!("{key:04}"), "x".repeat(500)));
+    author.publish::<Archive>(pages(0..2000)).unwrap();
+    author.publish::<Lasting>(notes(0..4000)).unwrap();
+    merge(&mut reader, &author.take_changes());
+    assert!(reader.take_change::<Archive>());
+    assert_eq!(reader.entries::<Archive>().count(), 2000);
+    assert_eq!(values(&reader).len(), 4000);
+
+    // No other entry moves into the room that one has left.
+    author
+        .publish::<Archive>(pages(0..2000).filter(|(key, _page)| key != "0002"))
+        .unwrap();
+    let changes = author.take_changes();
+    assert!(changes.concat().len() < 500);
+    merge(&mut reader, &changes);
+    assert!(reader.take_change::<Archive>());
+
+    assert_eq!(
+        author.publish::<Archive>(pages(0..12_000)),
+        Err(WriteError::OverBudget)
+    );
+    assert_eq!(author.entries::<Archive>().count(), 1999);
+}

@@ -15,6 +15,8 @@ pub trait Topic {
     const LIFETIME: Lifetime;
     /// The part of its budget that a host spends on this topic at most
     const MAX_BYTES: usize = super::AUTHOR_BYTES;
+    /// Entries beyond that part go to annexes: further sections, which count in no budget of their author
+    const HAS_ANNEXES: bool = false;
     /// It travels as text
     type Key: Display + FromStr;
     /// It travels as JSON, so later versions can add fields
