@@ -64,6 +64,11 @@ impl DurabilityQueue {
         self.last_change
     }
 
+    /// Returns the number of the last persistent change
+    pub(crate) const fn last_change(&self) -> u64 {
+        self.last_change
+    }
+
     /// Handles the durable write of all changes up to this number
     pub(crate) fn set_durable(&mut self, number: u64) {
         self.durable = self.durable.max(number);

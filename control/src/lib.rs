@@ -57,6 +57,7 @@ mod target_wait;
 mod tests;
 mod topics;
 mod tunnels;
+mod version;
 
 pub use command::{Command, IncomingHeartbeat, OutgoingHeartbeat, SleeveHeartbeat};
 pub use config::{ControlConfig, IpamConfig};

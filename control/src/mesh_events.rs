@@ -16,7 +16,7 @@ use crate::outputs::SLEEVE_KEYS;
 use crate::persisted::Persist;
 use crate::plane::ControlPlane;
 use crate::queries::QUERIES;
-use crate::replicated::{ADDRESSES, HOLDERS};
+use crate::replicated::ADDRESSES;
 
 impl ControlPlane {
     pub(crate) fn handle_mesh_event(&mut self, event: Event, now: Instant) {
@@ -128,7 +128,6 @@ impl ControlPlane {
         );
         self.labels.doubt();
         self.reconnects.connected(peer, now);
-        self.floating.is_outdated = true;
         self.persist_neighbors();
     }
 
@@ -137,7 +136,6 @@ impl ControlPlane {
             ipam.down(peer);
         }
         self.names.down(peer);
-        self.floating.is_outdated = true;
         self.auxiliary.handle(Input::Down(peer), now);
         self.labels.doubt();
     }
@@ -159,7 +157,6 @@ impl ControlPlane {
         } else if let Some(state) = self.auxiliary.on(channel) {
             let result = state.receive(peer, bytes, &self.mesh.keys(), &self.topology, now);
             let subject = state.subject();
-            self.steering.is_outdated |= channel == HOLDERS;
             self.close_if_malformed(peer, subject, result, now);
         } else if channel == QUERIES {
             let result = self.handle_query_message(bytes, now);

@@ -242,7 +242,6 @@ impl ControlPlane {
         // Only neighbors with a path are held through a restart, so each change counts.
         self.persist_neighbors();
         self.tunnels.changed(now);
-        self.floating.is_outdated = true;
         // Routes leave a direct path before it ends, and take it after it begins.
         if path.is_none() {
             self.publish_hops(now);
@@ -259,8 +258,6 @@ impl ControlPlane {
     pub(crate) fn publish(&mut self) {
         let routes = self.routes();
         self.commands.push_back(Command::SetRoutes(routes));
-        self.steering.is_outdated = true;
-        self.floating.is_outdated = true;
         self.publish_forwarding();
     }
 

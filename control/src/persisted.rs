@@ -69,4 +69,6 @@ pub enum Persist {
     ///
     /// [`ControlPlane::persisted`]: crate::ControlPlane::persisted
     Ipam(u64, ipam::Change),
+    /// [Sections](Self::Table) with the claim of a reserved address, and a number like that of [`Self::Ipam`]
+    Claim(u64, Vec<(String, Option<Section>)>),
 }

@@ -477,7 +477,7 @@ impl ControlPlane {
             self.restart_timers.poll_timeout(),
             self.direct_peers.poll_timeout(),
             self.tunnels.poll_timeout(),
-            self.steering.poll_timeout(),
+            self.steering_timeout(),
             self.hops.poll_timeout(),
             self.expire_at,
             self.nicknames_due,

@@ -36,6 +36,10 @@ pub(crate) struct Replicated<R> {
     channel: Channel,
     /// The neighbors, while this peer only answers them, each with true if it follows trees
     unaddressed: Option<BTreeMap<PeerName, bool>>,
+    /// Number of the messages that it has handled
+    pub(crate) messages: u64,
+    /// Number of the neighbors that have come or gone
+    pub(crate) neighbor_changes: u64,
 }
 
 impl<R: Replica> Replicated<R> {
@@ -45,6 +49,8 @@ impl<R: Replica> Replicated<R> {
             exchange: Exchange::new(name),
             channel,
             unaddressed: None,
+            messages: 0,
+            neighbor_changes: 0,
         }
     }
 
@@ -70,6 +76,7 @@ impl<R: Replica> Replicated<R> {
 
     /// Starts the exchange with a neighbor, or restarts it
     pub(crate) fn up(&mut self, neighbor: PeerName, follows_trees: bool, now: Instant) {
+        self.neighbor_changes += 1;
         match &mut self.unaddressed {
             Some(neighbors) => drop(neighbors.insert(neighbor, follows_trees)),
             None => self
@@ -83,6 +90,7 @@ impl<R: Replica> Replicated<R> {
         if let Some(neighbors) = &mut self.unaddressed {
             neighbors.remove(&neighbor);
         }
+        self.neighbor_changes += 1;
         self.exchange.down(neighbor);
     }
 
@@ -109,6 +117,7 @@ impl<R: Replica> Replicated<R> {
         topology: &Topology,
         now: Instant,
     ) -> Result<(), Malformed> {
+        self.messages += 1;
         let delivery = |origin, neighbor| topology.delivery(origin, neighbor);
         self.exchange
             .receive(from, bytes, &mut self.state, keys, delivery, now)

@@ -13,6 +13,7 @@ use overlay::steering::{HostDirectory, OwnedSpan};
 use replica::table::{Lifetime, Topic};
 use serde::{Deserialize, Serialize};
 
+use crate::version::Version;
 use crate::{Command, ControlPlane};
 
 /// Least time between two directories, which joins the changes of a burst
@@ -50,6 +51,7 @@ struct HostEntry {
     /// The section outlasts a restart, after which the host may run another release
     run: Uid,
     takes_requests: bool,
+    /// Only release 0.5.0 reads it
     floods_requests: bool,
     all_groups: bool,
 }
@@ -66,20 +68,40 @@ pub(crate) struct Steering {
     pub(crate) directory: Arc<HostDirectory>,
     /// The time from which the next directory may be made; none while this host does not steer
     next_at: Option<Instant>,
-    pub(crate) is_outdated: bool,
+    /// The inputs of the last directory
+    followed: Option<Version<4>>,
+    /// Multicast goes only to the hosts with members
+    prunes: bool,
     are_sections_outdated: bool,
     sections: BTreeMap<PeerName, (Option<HostEntry>, BTreeSet<Mac>)>,
     moved_macs: BTreeSet<Mac>,
 }
 
-impl Steering {
-    pub(crate) fn poll_timeout(&self) -> Option<Instant> {
-        self.next_at
-            .filter(|_time| self.is_outdated || self.are_sections_outdated)
-    }
-}
-
 impl ControlPlane {
+    /// Has multicast go only to the hosts that want it; call it before [`Self::offer_steering`]
+    pub const fn prune_multicast(&mut self) {
+        self.steering.prunes = true;
+    }
+
+    /// Returns the time for the next directory, if the last one is outdated
+    pub(crate) fn steering_timeout(&self) -> Option<Instant> {
+        let steering = &self.steering;
+        steering.next_at.filter(|_time| {
+            steering.are_sections_outdated || steering.followed != Some(self.steering_inputs())
+        })
+    }
+
+    fn steering_inputs(&self) -> Version<4> {
+        // A host that only relays the allocation stores none, and so has no other sign of a change.
+        let relayed = self.auxiliary.relay.as_ref().map_or(0, |relay| relay.messages);
+        self.version([
+            self.durability.last_change(),
+            relayed,
+            self.auxiliary.holders.messages,
+            self.floating.reservations_version(),
+        ])
+    }
+
     /// Tells the other hosts what this one takes; it floods everything before the first call
     pub fn offer_steering(&mut self, offer: &SteeringOffer, now: Instant) {
         self.steering.next_at.get_or_insert(now);
@@ -110,13 +132,13 @@ impl ControlPlane {
 
     /// Passes a new directory to the data plane if one is due; returns true if it did
     pub(crate) fn publish_steering(&mut self, now: Instant) -> bool {
-        let table = &mut self.auxiliary.table.state;
-        let steering = &mut self.steering;
-        steering.are_sections_outdated |= table.take_change::<SteeringTopic>();
-        if steering.poll_timeout().is_none_or(|due| now < due) {
+        self.steering.are_sections_outdated |= self.auxiliary.table.state.take_change::<SteeringTopic>();
+        if self.steering_timeout().is_none_or(|due| now < due) {
             return false;
         }
-        steering.is_outdated = false;
+        self.steering.followed = Some(self.steering_inputs());
+        let table = &self.auxiliary.table.state;
+        let steering = &mut self.steering;
         steering.next_at = Some(now + INTERVAL);
         if std::mem::take(&mut steering.are_sections_outdated) {
             steering.sections.clear();
@@ -149,7 +171,6 @@ impl ControlPlane {
             ..HostDirectory::default()
         };
         let mut takers = BTreeMap::from([(MacBlock::of(self.config.name), None)]);
-        let mut has_older_hosts = false;
         let hops = self.hops.table();
         for record in self
             .topology
@@ -161,15 +182,9 @@ impl ControlPlane {
             let section = self.steering.sections.get(&name);
             let section = section
                 .and_then(|(host, groups)| Some((host.filter(|host| host.run == record.uid)?, groups)));
-            has_older_hosts |= section.is_none();
-            let running = section.filter(|_section| !self.topology.is_stopped(name));
-            directory.listeners.add(
-                name,
-                running.and_then(|(host, groups)| (!host.all_groups).then_some(groups)),
-            );
-            directory
-                .flooding_owners
-                .extend(running.and_then(|(host, _groups)| host.floods_requests.then_some(name)));
+            let pruned = section.filter(|_section| self.steering.prunes && !self.topology.is_stopped(name));
+            let groups = pruned.and_then(|(host, groups)| (!host.all_groups).then_some(groups));
+            directory.listeners.add(name, groups);
             let takes_requests = section.is_some_and(|(host, _groups)| host.takes_requests)
                 && hops.next(&self.topology, name).is_some();
             // Two hosts with one block would get each other's requests.
@@ -177,10 +192,6 @@ impl ControlPlane {
                 .entry(MacBlock::of(name))
                 .and_modify(|taker| *taker = None)
                 .or_insert_with(|| takes_requests.then_some(name));
-        }
-        if has_older_hosts {
-            // Beside these, policies drop the solicitations that an owner floods under its own MAC address.
-            directory.flooding_owners.clear();
         }
         directory.owners = self.spans_of(&takers.into_values().flatten().collect());
         directory

@@ -82,7 +82,6 @@ impl ControlPlane {
 
     /// Follows a change of the allocation, and tells the table which hosts have not been removed
     pub(crate) fn follow_members(&mut self) {
-        self.steering.is_outdated = true;
         let members = BTreeSet::from_iter(self.allocation().into_iter().flat_map(ipam::Ipam::members));
         self.auxiliary.table.state.set_members(members);
     }

@@ -65,6 +65,9 @@ pub(crate) struct HostStatus {
     /// Containers of this host that policies protect less than it seems
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) policy_gaps: Vec<PolicyGap>,
+    /// The packets that devices and queues have dropped
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) device_drops: Vec<api::DeviceDrops>,
     /// Absent without `--ipv6-prefix`
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) ipv6: Option<api::Ipv6Status>,
@@ -118,6 +121,7 @@ impl HostStatus {
             agent,
             process: None,
             policy_gaps: Vec::new(),
+            device_drops: Vec::new(),
             ipv6: None,
         }
     }

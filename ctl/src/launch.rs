@@ -135,7 +135,11 @@ pub(crate) fn restart(given: Layer, daemon: &Daemon) -> Result<()> {
             // After a signal, weaved keeps the changes of connect and forget to the peers of the file.
             running.process.end(STOP_LIMIT)?;
         } else {
-            daemon.call(&routes::STOP)?;
+            match daemon.call(&routes::STOP_FOR_RESTART) {
+                // Releases up to 0.5.0 lack that route.
+                Err(error) if error.is_not_found() => daemon.call(&routes::STOP),
+                answer => answer,
+            }?;
             let has_ended = wait_until(|| running.process.is_gone(), STOP_LIMIT);
             ensure!(
                 has_ended,

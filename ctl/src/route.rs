@@ -115,11 +115,9 @@ fn table(routes: &[ListedRoute]) -> Table {
         for router in &route.routers {
             let spec = &router.spec;
             let usual_source = if spec.masquerade { "router" } else { "container" };
-            let fault = router
-                .fault
-                .as_ref()
-                .map(|fault| format!(": {fault}"))
-                .unwrap_or_default();
+            let silence = (router.replies != api::Replies::Expected).then_some("got no replies");
+            let fault = router.fault.as_deref().or(silence);
+            let fault = fault.map(|fault| format!(": {fault}")).unwrap_or_default();
             table.row([
                 route.prefix.to_string(),
                 clean(&api::selector_text(&route.selector)),

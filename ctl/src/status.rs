@@ -71,6 +71,8 @@ fn print_status(args: &StatusArgs, daemon: &Daemon) -> Result<()> {
             let mut status = HostStatus::new(daemon.call(&routes::FULL_STATUS)?, find_agent(daemon.socket()));
             status.process = report::weaved_process(daemon.socket());
             status.ipv6 = daemon.ipv6();
+            status.device_drops = daemon.list_if_known(&routes::DEVICE_DROPS)?;
+            status.device_drops.retain(|drops| drops.packets > 0);
             status.policy_gaps = daemon.list_if_known(&routes::POLICY_GAPS)?;
             status
                 .policy_gaps

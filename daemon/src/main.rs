@@ -90,12 +90,13 @@ async fn run(args: WeavedArgs) -> anyhow::Result<()> {
     // A reset opens the state again.
     drop(app);
     service::stop(async {
-        routers.hand_over(None).await;
+        routers.prepare_end(shutdown.ending().is_restart()).await;
         if shutdown.ending() != Ending::Reset {
             control.prepare_stop().await;
         }
         shutdown.begin();
         running.drain(shutdown.ending()).await;
+        routers.leave_rules().await;
     })
     .await;
     if shutdown.ending() == Ending::Reset {

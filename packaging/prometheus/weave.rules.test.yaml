@@ -372,3 +372,16 @@ tests:
         exp_samples:
           - { labels: '{instance="stopped", alertname="WeaveDown"}', value: 1 }
           - { labels: '{instance="no-udp", alertname="WeavePeerWithoutPath"}', value: 1 }
+
+  - name: a lost standby fires an alert, and its restart does not
+    interval: 1m
+    input_series:
+      - series: 'weave_problems_by_code{instance="lost", code="route_standby_lost"}'
+        values: "1x10"
+      - series: 'weave_problems_by_code{instance="restarted", code="route_standby_lost"}'
+        values: "1x1 0x9"
+    promql_expr_test:
+      - expr: count by (instance, alertname) (count_over_time(ALERTS{alertstate="firing"}[10m]))
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{instance="lost", alertname="WeaveRouteStandbyLost"}', value: 1 }

@@ -81,6 +81,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot make direct paths; weavectl status peers shows the cause"
           runbook: /usr/share/doc/weave/docs/alerts.md#weavepeersrelayed
+      - alert: WeaveRouteStandbyLost
+        expr: weave_problems_by_code{code="route_standby_lost"} > 0
+        for: 5m
+        annotations:
+          summary: "a route of {{ $labels.instance }} would not survive its active router; see weavectl route ls"
+          runbook: /usr/share/doc/weave/docs/alerts.md#weaveroutestandbylost
       - alert: WeaveUpcallsLost
         expr: |
           rate(weave_datapath_lost_total[5m]) > 1

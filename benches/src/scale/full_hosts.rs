@@ -36,10 +36,7 @@ fn measure_network(lab: &mut Lab, count: usize, log: fn(&str)) -> Result<Figures
     log(&format!("{count} hosts: starting"));
     let (_sites, hosts) = create(lab, count)?;
     for_all(&hosts, |host| Costs::start_counting(host, "input"))?;
-    ensure!(
-        start_all(&hosts, &Setup::new(false, false))?,
-        "the hosts do not agree"
-    );
+    ensure!(start_all(&hosts, &Setup::pruning())?, "the hosts do not agree");
     let (full, others) = hosts.split_last().context("a network has hosts")?;
     log("attaching containers");
     let places = others

@@ -38,6 +38,14 @@ impl Setup {
         }
     }
 
+    /// Returns the default options, but with pruning of multicast
+    pub(super) fn pruning() -> Self {
+        Self {
+            common: Launch::plain().flag("--steering=on"),
+            ..Self::new(false, false)
+        }
+    }
+
     /// Returns the default options of the release before
     pub(super) fn previous() -> Self {
         Self {

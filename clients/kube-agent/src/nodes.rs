@@ -58,6 +58,9 @@ pub(crate) struct Node {
     pub(crate) membership: Option<Membership>,
     /// The annotation with the routes that it advertises
     pub(crate) routes: Option<String>,
+    pub(crate) labels: api::Labels,
+    /// Its kubelet reports that it takes no pods, as during a shutdown
+    pub(crate) is_unready: bool,
 }
 
 /// Nodes by name
@@ -159,6 +162,8 @@ fn reduce(node: v1::Node) -> (String, Node) {
     let reduced = Node {
         membership: Membership::of_node(&node.metadata),
         routes: annotations::value(&node.metadata, annotations::ROUTES).map(str::to_owned),
+        labels: node.metadata.labels.clone().unwrap_or_default(),
+        is_unready: condition("Ready", "False").is_some(),
         uid: node.metadata.uid.unwrap_or_default(),
         address: address("InternalIP").or_else(|| address("ExternalIP")),
         runtime: status

@@ -39,6 +39,8 @@ pub(crate) enum Reason {
     /// The plugin portmap is missing
     NoHostPorts,
     RouteRefused,
+    /// This node advertises a route that its own pods do not accept
+    RouteNotAccepted,
 }
 
 impl Reason {
@@ -56,6 +58,7 @@ impl Reason {
                 Some("WeavePodRangeDiffers")
             }
             Self::RouteRefused => Some("WeaveRouteRefused"),
+            Self::RouteNotAccepted => Some("WeaveRouteNotAccepted"),
             Self::OnlyIpv4 => Some("WeaveOnlyIPv4"),
             Self::NoHostPorts => Some("WeaveNoHostPorts"),
         }

@@ -11,6 +11,7 @@ use api::{AddressSpec, ExposeScope};
 use model::{IfName, NetworkName, Target};
 use options::{IpallocRange, Ipv6Choice};
 
+use crate::annotations::ClusterRoute;
 use crate::shared::FormerRanges;
 
 /// Variables of Weave Net that weaved has under another name
@@ -78,6 +79,8 @@ pub(crate) struct Settings {
     pub(crate) exposed_to: Vec<ExposeScope>,
     /// Variables that weaved gets in addition to those of the pod
     pub(crate) variables: Vec<(&'static str, String)>,
+    /// The routes of the chart
+    pub(crate) routes: Vec<ClusterRoute>,
     /// Command line of weaved
     pub(crate) arguments: Vec<String>,
     /// The first allocation needs more than half of the Nodes, unless the operator has chosen a method
@@ -125,12 +128,15 @@ impl Settings {
         exposed_to.extend(move_from.map(|former| ExposeScope::Network(former.ipv4.into())));
         let range = pod.option("ipalloc-range").or_else(|| pod.get("IPALLOC_RANGE"));
         let datapath = pod.option("datapath").unwrap_or_else(|| "weave".to_owned());
+        let routes = ClusterRoute::parse_all(&pod.get("ROUTES").unwrap_or_else(|| "[]".to_owned()));
+        let routes = routes.context("the variable ROUTES, the chart's value routes, is invalid")?;
         let settings = Self {
             peers: pod.list("KUBE_PEERS")?,
             gateway: pod.parsed(EXPOSE_IP)?.unwrap_or(AddressSpec::DefaultSubnet),
             exposed_to,
             variables: pod.added(&node, move_from),
-            arguments: pod.arguments(),
+            arguments: [pod.route_flags(&routes)?, pod.arguments()].concat(),
+            routes,
             counts_nodes: pod
                 .option("ipalloc-init")
                 .or_else(|| pod.get("IPALLOC_INIT"))
@@ -219,6 +225,21 @@ impl Variables<'_> {
     fn arguments(&self) -> Vec<String> {
         let line = self.get("EXTRA_ARGS").unwrap_or_default();
         line.split_whitespace().map(str::to_owned).collect()
+    }
+
+    /// Returns the flags by which weaved accepts the routes of the chart, and misses one without a router
+    fn route_flags(&self, routes: &[ClusterRoute]) -> Result<Vec<String>> {
+        let mut flags = Vec::new();
+        for ClusterRoute { spec, .. } in routes {
+            flags.push(format!("--accept-routes={}", spec.prefix));
+            flags.push(format!("--require-route={}", serde_json::to_string(spec)?));
+        }
+        // A flag would hide the variable.
+        let further = self
+            .get("WEAVE_ACCEPT_ROUTES")
+            .filter(|_prefixes| !routes.is_empty());
+        flags.extend(further.map(|prefixes| format!("--accept-routes={prefixes}")));
+        Ok(flags)
     }
 
     /// Returns the value that an option of weaved has by its flag, or else by its variable

@@ -80,6 +80,12 @@ pub(crate) async fn run(agent: &Agent, api: kube::Client) -> Result<()> {
         () = signals.wait_for_end(|| {}) => Ok(()),
     };
     if let Some(child) = &mut child {
+        let nodes = agent.nodes.borrow().clone();
+        let own = nodes.as_ref().and_then(|nodes| nodes.0.get(&agent.settings.node));
+        // After a signal, a router would stay active for the next pod. None follows on a node that shuts down.
+        if own.is_some_and(|own| own.is_unready) {
+            let _has_ended = agent.weaved.call(&api::routes::STOP).await;
+        }
         stop(child).await;
     }
     ended

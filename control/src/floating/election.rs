@@ -30,6 +30,14 @@ pub(super) fn is_next_hop(name: &str) -> bool {
 
 impl ControlPlane {
     pub(super) fn elect_routers(&mut self, now: Instant) {
+        let restarts = self
+            .floating
+            .offers
+            .all()
+            .map(|(host, offer)| (host, offer.restarts));
+        // After its start, the router still needs keys and paths.
+        let wait = 2 * self.config.restart_grace;
+        self.floating.restarts.follow(restarts.collect(), wait, now);
         let merits = self.merits();
         let own = self.floating.offers.of_host(self.config.name).into_values();
         let own = BTreeMap::from_iter(own.map(|offer| (offer.next_hop_name(), offer)));
@@ -71,10 +79,12 @@ impl ControlPlane {
             let steps_down = is_cut_off && offer.floats && !lacks_news && self.mesh.held().is_empty();
             return (!steps_down).then_some(address);
         }
+        let is_awaited =
+            holder.is_some_and(|holder| !self.forwards(holder) && self.floating.restarts.awaits(holder));
         let holder = holder.filter(|holder| self.forwards(*holder));
         // Nobody can take the addresses off a host whose weaved is stopped.
-        let stays =
-            holder.is_some_and(|holder| !self.is_running(holder) || merits.get(&holder) >= merits.get(&own));
+        let stays = is_awaited
+            || holder.is_some_and(|holder| !self.is_running(holder) || !self.outranks(holder, name, merits));
         if stays || is_cut_off || lacks_news || self.best_router(merits) != Some(own) {
             return None;
         }
@@ -89,6 +99,17 @@ impl ControlPlane {
         Some(address)
     }
 
+    /// Returns true if this host should take a next hop from a running router
+    fn outranks(&self, holder: PeerName, name: &str, merits: &Merits) -> bool {
+        let own = self.config.name;
+        let [of_holder, of_own] = [holder, own].map(|host| merits.get(&host).copied().unwrap_or_default());
+        // A priority must not undo a handover for missing replies, or cause another one.
+        let is_in_doubt = self.floating.offers.all().any(|(host, offer)| {
+            [holder, own].contains(&host) && offer.is_suspect() && offer.next_hop_name() == name
+        });
+        of_own.routes > of_holder.routes || of_own > of_holder && !is_in_doubt
+    }
+
     /// Returns true while this host has a next hop that another router is about to take
     pub fn is_handing_over(&self) -> bool {
         let own = self.config.name;
@@ -98,20 +119,21 @@ impl ControlPlane {
                 .ledger
                 .get(name)
                 .is_some_and(|entry| entry.host == own && entry.holder.is_some());
+            let routes_of = |host| merits.get(&host).map(|merit| merit.routes);
             is_held
                 && self
                     .best_router(merits)
-                    .is_some_and(|best| merits.get(&best) > merits.get(&own))
+                    .is_some_and(|best| routes_of(best) > routes_of(own))
         })
     }
 
     fn merits(&self) -> BTreeMap<String, Merits> {
         let mut all: BTreeMap<String, Merits> = BTreeMap::new();
-        for (host, offer) in self.floating.offers.routes.values().flatten() {
+        for (host, offer) in self.floating.offers.all() {
             let merit = all
                 .entry(offer.next_hop_name())
                 .or_default()
-                .entry(*host)
+                .entry(host)
                 .or_default();
             if offer.works() && !offer.is_leaving {
                 merit.routes += 1;

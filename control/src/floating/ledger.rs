@@ -18,18 +18,14 @@ use serde::{Deserialize, Serialize};
 /// Number of its latest releases that a host keeps for hosts that are away
 const KEPT_RELEASES: usize = 256;
 
-/// Bytes of a host's section that new reservations may fill; the rest is for their holders, next hops and releases
-pub(super) const ROOM_FOR_NEW: usize = 144 << 10;
-
-/// Bytes from which on a section keeps no further release
-const ROOM_WITH_RELEASES: usize = 160 << 10;
-
 pub(crate) struct Reservations;
 
 impl Topic for Reservations {
     const NAME: &'static str = "reservations";
     const LIFETIME: Lifetime = Lifetime::UNTIL_REMOVED;
     const MAX_BYTES: usize = 192 << 10;
+    // The last host of a network has to keep all of them.
+    const HAS_ANNEXES: bool = true;
     type Key = String;
     type Value = Entry;
 }
@@ -67,18 +63,14 @@ pub(super) struct Ledger {
     claimants: BTreeMap<Ipv4Addr, ContainerId>,
     /// Addresses that a stale holder on a host still uses
     rivals: BTreeSet<(Ipv4Addr, PeerName)>,
-    is_outdated: bool,
+    has_lost_claimants: bool,
+    /// Counts the changes that it has followed
+    pub(super) version: u64,
 }
 
 /// Returns the MAC address that goes with a reserved address
 pub(super) const fn mac_of(address: Ipv4Addr) -> Mac {
     Mac::from_bits(0x0277 << 32 | address.to_bits() as u64)
-}
-
-/// Returns about the bytes that an entry counts in the table
-fn weight(name: &str, entry: &Entry) -> usize {
-    const OVERHEAD: usize = 64;
-    name.len() + serde_json::to_string(entry).map_or(0, |json| json.len()) + OVERHEAD
 }
 
 impl Entry {
@@ -109,7 +101,8 @@ impl Ledger {
                 .filter_map(|(_author, _name, entry)| entry.ip().zip(entry.holder))
                 .collect(),
             rivals: BTreeSet::new(),
-            is_outdated: false,
+            has_lost_claimants: false,
+            version: 0,
         }
     }
 
@@ -221,18 +214,12 @@ impl Ledger {
         }
     }
 
-    /// Returns true unless the reservations of this host fill [`ROOM_FOR_NEW`]
-    pub(super) fn has_room_for_new(&self) -> bool {
-        let live = self.own.iter().filter(|(_name, entry)| entry.address.is_some());
-        live.map(|(name, entry)| weight(name, entry)).sum::<usize>() < ROOM_FOR_NEW
-    }
-
     /// Notes that some containers of this host no longer use their addresses
     pub(super) fn vacate(&mut self, has_ended: impl Fn(Ipv4Addr, &ContainerId) -> bool) {
         let before = self.claimants.len();
         self.claimants
             .retain(|address, container| !has_ended(*address, container));
-        self.is_outdated |= self.claimants.len() != before;
+        self.has_lost_claimants |= self.claimants.len() != before;
     }
 
     fn write(&mut self, name: String, entry: Entry, table: &mut Table) -> Result<(), WriteError> {
@@ -248,9 +235,10 @@ impl Ledger {
 
     /// Follows the table and the claimants, if they have changed; returns the addresses whose rivals have changed
     pub(super) fn follow(&mut self, table: &mut Table, unix_ms: u64) -> Option<Vec<Ipv4Addr>> {
-        if !(table.take_change::<Reservations>() | std::mem::take(&mut self.is_outdated)) {
+        if !(table.take_change::<Reservations>() | std::mem::take(&mut self.has_lost_claimants)) {
             return None;
         }
+        self.version += 1;
         let mut versions: BTreeMap<String, BTreeMap<PeerName, Entry>> = BTreeMap::new();
         for (author, name, entry) in table.entries::<Reservations>() {
             let winner = self.winners.entry(name.clone()).or_insert_with(|| entry.clone());
@@ -306,7 +294,6 @@ impl Ledger {
 
     fn publish(&mut self, versions: &BTreeMap<String, BTreeMap<PeerName, Entry>>, table: &mut Table) {
         let mut kept = BTreeMap::new();
-        let mut orphans = Vec::new();
         let mut releases = Vec::new();
         let none = BTreeMap::new();
         for (name, winner) in &self.winners {
@@ -329,29 +316,15 @@ impl Ledger {
                     kept.extend(own.filter(is_in_use).map(|own| (name.clone(), own.clone())));
                 }
                 (Some(_), _) if winner.address.is_none() && by_author.len() == 1 => releases.push(current),
-                (Some(_), _) | (None, Some(_)) => kept.extend([current]),
-                (None, None) => orphans.push(current),
+                // Without a keeper, its author has been removed.
+                (Some(_) | None, _) => kept.extend([current]),
             }
         }
         releases.sort_by_key(|(_name, entry)| Reverse(entry.revision));
-        let mut used: usize = kept.iter().map(|(name, entry)| weight(name, entry)).sum();
-        kept.extend(
-            releases
-                .into_iter()
-                .take(KEPT_RELEASES)
-                .take_while(|(name, entry)| {
-                    used += weight(name, entry);
-                    used <= ROOM_WITH_RELEASES
-                }),
-        );
-        // Other hosts take the orphans for which this one has no room.
-        loop {
-            self.own = kept.clone();
-            self.own.extend(orphans.iter().cloned());
-            if table.publish::<Reservations>(self.own.clone()).is_ok() || orphans.is_empty() {
-                return;
-            }
-            orphans.truncate(orphans.len() / 2);
+        kept.extend(releases.into_iter().take(KEPT_RELEASES));
+        self.own = kept;
+        if let Err(error) = table.publish::<Reservations>(self.own.clone()) {
+            log::error!("cannot store the reservations: {error}");
         }
     }
 }

@@ -12,7 +12,10 @@ mod ledger;
 mod offers;
 mod presence;
 mod reservations;
+mod restarts;
 mod routes;
+mod silence;
+mod snapshot;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -30,6 +33,7 @@ use self::offers::Offers;
 pub(crate) use self::offers::{Receipts, RouteOffers, Selections};
 use self::presence::Presence;
 pub use self::routes::{RouterReport, Uplink};
+use crate::version::Version;
 use crate::{Command, ControlConfig, ControlPlane};
 
 /// Delays of repeated announcements: one may be lost, or come before the paths to a returning host
@@ -45,7 +49,14 @@ pub(crate) struct FloatingState {
     offers: Offers,
     presence: Presence,
     runs: downgrades::Runs,
+    restarts: restarts::Restarts,
+    /// For each route of this host, by its id
+    witnesses: BTreeMap<String, silence::Witness>,
     accepted: Vec<IpNetwork>,
+    /// The routes that exist also without a router
+    required: Vec<api::RouteSpec>,
+    /// Number of the changes of these two
+    settings_version: u64,
     /// The next hops that this host has taken from a router that it reaches
     handed_over: BTreeSet<Ipv4Addr>,
     planned_announcements: BTreeSet<(Instant, Ipv4Addr)>,
@@ -53,7 +64,8 @@ pub(crate) struct FloatingState {
     /// The reserved addresses, and the subnets that were given with them
     pub(crate) avoided: BTreeSet<Ipv4Network>,
     pub(crate) has_avoided_changed: bool,
-    pub(crate) is_outdated: bool,
+    /// The inputs of the snapshot
+    followed: Option<Version<6>>,
     snapshot: Arc<Floating>,
 }
 
@@ -64,13 +76,17 @@ impl FloatingState {
             offers: Offers::default(),
             presence: Presence::new(neighbors.iter().copied().collect(), config.restart_grace, now),
             runs: BTreeMap::new(),
+            restarts: restarts::Restarts::default(),
+            witnesses: BTreeMap::new(),
             accepted: Vec::new(),
+            required: Vec::new(),
+            settings_version: 0,
             handed_over: BTreeSet::new(),
             planned_announcements: BTreeSet::new(),
             announcements: BTreeMap::new(),
             avoided: BTreeSet::new(),
             has_avoided_changed: false,
-            is_outdated: true,
+            followed: None,
             snapshot: Arc::default(),
         }
     }
@@ -81,18 +97,23 @@ impl FloatingState {
             .presence
             .poll_timeout()
             .filter(|_time| !self.offers.routes.is_empty());
-        announcement.into_iter().chain(election).min()
+        [announcement, election, self.restarts.poll_timeout()]
+            .into_iter()
+            .flatten()
+            .min()
+    }
+
+    pub(crate) const fn reservations_version(&self) -> u64 {
+        self.ledger.version
     }
 
     /// Returns the active routers that have a standby
     pub(crate) fn replaceable_routers(&self) -> BTreeSet<PeerName> {
-        let shared = self.snapshot.routes.iter().filter(|route| {
-            route
-                .listed
-                .routers
-                .iter()
-                .any(|router| router.state == api::RouterState::Standby)
-        });
+        let shared = self
+            .snapshot
+            .routes
+            .iter()
+            .filter(|route| route.listed.standbys() > 0);
         shared
             .filter_map(|route| Some(route.listed.active.as_ref()?.name))
             .collect()
@@ -129,13 +150,13 @@ impl ControlPlane {
 
     /// Follows the table, the topology and the time; returns true if one of them has changed
     pub(crate) fn follow_floating(&mut self, now: Instant) -> bool {
-        let has_ledger_changed = self.follow_ledger(now);
-        let state = &mut self.floating;
-        let have_offers_changed = state.offers.follow(&mut self.auxiliary.table.state);
-        let is_due = state.poll_timeout().is_some_and(|due| due <= now);
-        if !(std::mem::take(&mut state.is_outdated) || has_ledger_changed || have_offers_changed || is_due) {
+        self.follow_ledger(now);
+        self.floating.offers.follow(&mut self.auxiliary.table.state);
+        let is_due = self.floating.poll_timeout().is_some_and(|due| due <= now);
+        if !is_due && self.floating.followed == Some(self.floating_inputs()) {
             return false;
         }
+        let state = &mut self.floating;
         state
             .presence
             .unheard
@@ -151,6 +172,7 @@ impl ControlPlane {
         }
         self.elect_routers(now);
         self.follow_ledger(now);
+        self.floating.followed = Some(self.floating_inputs());
         self.follow_runs(now);
         self.floating.count_announcements(now);
         let snapshot = Floating {
@@ -167,10 +189,22 @@ impl ControlPlane {
         true
     }
 
-    fn follow_ledger(&mut self, now: Instant) -> bool {
+    fn floating_inputs(&self) -> Version<6> {
+        let state = &self.floating;
+        self.version([
+            state.ledger.version,
+            state.offers.version,
+            state.settings_version,
+            self.neighbors.path_changes,
+            self.auxiliary.table.neighbor_changes,
+            self.auxiliary.networks.state.version,
+        ])
+    }
+
+    fn follow_ledger(&mut self, now: Instant) {
         let state = &mut self.floating;
         let Some(contested) = state.ledger.follow(&mut self.auxiliary.table.state, self.unix_ms) else {
-            return false;
+            return;
         };
         for address in Vec::from_iter(state.ledger.held().filter(|address| contested.contains(address))) {
             state.announce(address, now);
@@ -183,8 +217,6 @@ impl ControlPlane {
         state.has_avoided_changed |= std::mem::replace(&mut state.avoided, avoided) != state.avoided;
         let published = state.ledger.published().map(|(_name, address)| address);
         self.auxiliary.networks.state.set_reserved(published.collect());
-        self.steering.is_outdated = true;
-        true
     }
 
     fn reserved_addresses(&self) -> BTreeMap<Ipv4Addr, Reserved> {
@@ -196,6 +228,7 @@ impl ControlPlane {
                 mac: ledger::mac_of(address),
                 is_here: entry.host == self.config.name,
                 claimant: state.ledger.claimant(address).cloned(),
+                holder: entry.holder.clone(),
                 announcement: state.announcements.get(&address).copied().unwrap_or_default(),
             };
             Some((address, reserved))

@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 
-use api::RouteSpec;
-use model::{IfName, PeerName};
+use api::{Replies, RouteSpec};
+use model::{IfName, Mac, PeerName};
 use replica::table::{Lifetime, Table, Topic};
 use serde::{Deserialize, Serialize};
 
@@ -61,6 +61,21 @@ pub(crate) struct Offer {
     pub(super) fault: Option<String>,
     /// Another machine has the source; that is no reason for a failover, since the next router would find the same
     pub(super) obstacle: Option<String>,
+    /// That machine is no router, so the source stays its own until an administrator advertises the route again
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) is_barred: bool,
+    /// The MAC address of the device, if the source floats
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) mac: Option<Mac>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) replies: Replies,
+    /// Grows before each restart during which the router forwards nothing
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) restarts: u64,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 impl Offer {
@@ -96,6 +111,11 @@ impl Offer {
     pub(super) const fn works(&self) -> bool {
         self.has_rules && self.fault.is_none()
     }
+
+    /// Returns true if it has missed replies, and has seen none since
+    pub(super) fn is_suspect(&self) -> bool {
+        self.replies != Replies::Expected
+    }
 }
 
 /// The three topics, parsed
@@ -106,11 +126,12 @@ pub(super) struct Offers {
     pub(super) selections: BTreeMap<String, BTreeMap<(PeerName, Ipv4Addr), u64>>,
     /// By router and host
     pub(super) receipts: BTreeMap<(PeerName, PeerName), u64>,
+    /// Counts the changes that it has followed
+    pub(super) version: u64,
 }
 
 impl Offers {
-    /// Returns true if a topic has changed
-    pub(super) fn follow(&mut self, table: &mut Table) -> bool {
+    pub(super) fn follow(&mut self, table: &mut Table) {
         let has_routes = table.take_change::<RouteOffers>();
         if has_routes {
             self.routes.clear();
@@ -139,7 +160,12 @@ impl Offers {
                 .map(|(router, host, serial)| ((router, host), serial))
                 .collect();
         }
-        has_routes || has_selections || has_receipts
+        self.version += u64::from(has_routes || has_selections || has_receipts);
+    }
+
+    /// Returns the offers of all routers and routes
+    pub(super) fn all(&self) -> impl Iterator<Item = (PeerName, &Offer)> {
+        self.routes.values().flatten().map(|(host, offer)| (*host, offer))
     }
 
     pub(super) fn of_host(&self, host: PeerName) -> BTreeMap<String, Offer> {

@@ -5,12 +5,14 @@ use std::net::Ipv4Addr;
 use std::time::Instant;
 
 use api::{ApiError, ErrorKind, RESERVATIONS_LIMIT, Reservation, ReservationState};
+use ipam::Ticket;
 use ipnetwork::Ipv4Network;
 use model::{ContainerId, PeerName};
 
 use super::election::{ROUTER, is_next_hop};
-use super::ledger::{Entry, ROOM_FOR_NEW, mac_of};
-use crate::{Command, ControlPlane, RequestId, Response};
+use super::ledger::{Entry, mac_of};
+use crate::durability::IpamReply;
+use crate::{ControlPlane, Persist, RequestId};
 
 impl ControlPlane {
     /// Returns the reservations of workloads
@@ -100,9 +102,6 @@ impl ControlPlane {
                 "a network has at most {RESERVATIONS_LIMIT} reservations; release some"
             )));
         }
-        if !ledger.has_room_for_new() {
-            return Err(no_room());
-        }
         if let Some(ipam) = &self.config.ipam
             && address.prefix() < ipam.range.prefix()
             && address.overlaps(ipam.range)
@@ -124,7 +123,7 @@ impl ControlPlane {
         self.floating
             .ledger
             .define(name, Some(stored), owner, table, self.unix_ms)
-            .map_err(|_over_budget| no_room())?;
+            .map_err(no_room)?;
         self.follow_floating(now);
         Ok(())
     }
@@ -140,7 +139,7 @@ impl ControlPlane {
         self.floating
             .ledger
             .define(name, None, None, table, self.unix_ms)
-            .map_err(|_over_budget| no_room())
+            .map_err(no_room)
     }
 
     /// Checks that a container of this host may have an address, as far as reservations decide that
@@ -177,7 +176,7 @@ impl ControlPlane {
             && !is_presumed
         {
             let cure = match self.is_running(entry.host) {
-                true => "stop that container first",
+                true => "stop that container first, unless it has replaced this one",
                 false => "start weaved there, and stop that container",
             };
             return Err(conflict(format!(
@@ -253,12 +252,16 @@ impl ControlPlane {
         let claimed = self
             .check_claim(address.ip(), &container, now)
             .and_then(|()| self.grant_reserved(container, address.ip(), now));
-        match claimed {
-            Ok(()) => self
-                .commands
-                .push_back(Command::ReplyWhenPersisted(id, Response::Address(address))),
-            Err(error) => self.reply(id, Err(error)),
+        if let Err(error) = claimed {
+            return self.reply(id, Err(error));
         }
+        // As the reply to a ticket, it names the address also if the write fails, so that the caller gives it back.
+        let ticket = Ticket(id.0);
+        let number = self.durability.next_change();
+        let sections = self.auxiliary.table.state.take_unstored();
+        self.persist(Persist::Claim(number, sections));
+        self.pending.insert(ticket);
+        self.durability.push_reply(ticket, IpamReply::Granted(address));
     }
 
     fn grant_reserved(
@@ -271,14 +274,13 @@ impl ControlPlane {
         self.floating
             .ledger
             .claim(address, container.clone(), table, self.unix_ms)
-            .map_err(|_over_budget| no_room())?;
+            .map_err(no_room)?;
         // The container may have had the address before it was reserved.
         if let Some(ipam) = &mut self.ipam {
             ipam.state.release(&container, Some(address), now);
         }
         self.floating.announce_soon(address, now);
         self.follow_floating(now);
-        self.persist_table();
         Ok(())
     }
 
@@ -296,7 +298,9 @@ impl ControlPlane {
                 .vacate(|claimed, _claimant| claimed == address);
             self.check_claim(address, &to, now)?;
         }
-        self.grant_reserved(to, address, now)
+        self.grant_reserved(to, address, now)?;
+        self.persist_table();
+        Ok(())
     }
 
     /// Gives back one reserved address of a container, or all
@@ -330,9 +334,6 @@ pub(super) fn conflict(text: String) -> ApiError {
     ApiError::new(ErrorKind::Conflict, text)
 }
 
-fn no_room() -> ApiError {
-    conflict(format!(
-        "the reservations that this host has made or used last fill their {} KiB; release some, or use another host",
-        ROOM_FOR_NEW >> 10
-    ))
+pub(super) fn no_room(error: replica::table::WriteError) -> ApiError {
+    conflict(format!("other hosts cannot learn about this change: {error}"))
 }

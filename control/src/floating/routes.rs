@@ -1,19 +1,18 @@
-//! Requests about advertised routes, and their part of the snapshot.
+//! Requests about advertised routes.
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::Ipv4Addr;
+use std::time::Instant;
 
-use api::{
-    ADVERTISED_ROUTES_LIMIT, AdvertiseRequest, ApiError, ErrorKind, ListedRoute, RouteSpec, Router,
-    RouterState,
-};
-use endpoints::floating::{AdvertisedRoute, Floating};
+use api::{ADVERTISED_ROUTES_LIMIT, AdvertiseRequest, ApiError, ErrorKind, Replies, RouteSpec};
+use endpoints::floating::RouteTraffic;
 use ipnetwork::{IpNetwork, Ipv4Network};
-use model::{IfName, PathKind, PeerName};
+use model::{IfName, Mac, PathKind, PeerName};
 
 use super::offers::{Offer, Receipts, RouteOffers, Selections};
-use super::reservations::conflict;
+use super::reservations::{conflict, no_room};
+use super::silence::Standing;
+use super::snapshot::covers;
 use crate::ControlPlane;
 
 /// The place of a new route on its router
@@ -38,16 +37,26 @@ pub struct RouterReport {
     pub serials: Option<BTreeMap<PeerName, u64>>,
     /// The routes whose source another machine has, each with a message
     pub obstacles: BTreeMap<String, String>,
+    /// Those among them where that machine is no router
+    pub barred: BTreeSet<String>,
+    /// The MAC addresses of the devices toward the prefixes
+    pub macs: BTreeMap<IfName, Mac>,
 }
 
 impl ControlPlane {
     /// Sets the prefixes within which the containers of this host use routes
     pub fn accept_routes(&mut self, prefixes: Vec<IpNetwork>) {
         self.floating.accepted = prefixes;
-        self.floating.is_outdated = true;
+        self.floating.settings_version += 1;
     }
 
-    /// Checks that a new route of this host would not capture the network's own traffic
+    /// Sets the routes that some host should advertise; the containers that they select never take another way
+    pub fn require_routes(&mut self, routes: Vec<RouteSpec>) {
+        self.floating.required = routes;
+        self.floating.settings_version += 1;
+    }
+
+    /// Checks that a new route of this host takes no address of containers or of another host
     pub fn check_route(&self, spec: &RouteSpec, ipv6: Option<model::Ipv6Prefix>) -> Result<(), ApiError> {
         spec.check()
             .map_err(|fault| ApiError::new(ErrorKind::BadInput, fault))?;
@@ -58,11 +67,6 @@ impl ControlPlane {
                 "a host advertises at most {ADVERTISED_ROUTES_LIMIT} routes; withdraw some, or join their prefixes"
             )));
         }
-        let captures = |what: String| {
-            conflict(format!(
-                "{prefix} would capture {what}; give a narrower prefix, or a selector"
-            ))
-        };
         let subnets = self.container_subnets().into_iter().map(IpNetwork::V4);
         for subnet in subnets.chain(ipv6.map(|ipv6| ipv6.whole().into())) {
             if covers(subnet, prefix) || spec.source.is_some_and(|source| subnet.contains(source)) {
@@ -71,28 +75,21 @@ impl ControlPlane {
                 )));
             }
             if covers(prefix, subnet) && spec.selector.is_empty() {
-                return Err(captures(format!("the range {subnet} of containers")));
-            }
-        }
-        for (address, host) in self
-            .underlay_addresses()
-            .filter(|(_address, host)| *host != self.config.name)
-        {
-            let nickname = || self.directory().peer(host).nickname;
-            if spec.source == Some(address) {
                 return Err(conflict(format!(
-                    "{address} is the address of {}; choose a free source",
-                    nickname()
-                )));
-            }
-            if prefix.contains(address) && spec.selector.is_empty() {
-                return Err(captures(format!(
-                    "the underlay address {address} of {}",
-                    nickname()
+                    "{prefix} would capture the range {subnet} of containers; give a narrower prefix, or a selector"
                 )));
             }
         }
-        Ok(())
+        let mut others = self
+            .underlay_addresses()
+            .filter(|(_address, host)| *host != self.config.name);
+        match others.find(|(address, _host)| spec.source == Some(*address)) {
+            Some((address, host)) => Err(conflict(format!(
+                "{address} is the address of {}; choose a free source",
+                self.directory().peer(host).nickname
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// Checks that the subnet of a new reservation would not take packets away from a route
@@ -131,11 +128,19 @@ impl ControlPlane {
             is_leaving: false,
             fault: None,
             obstacle: None,
+            is_barred: false,
+            mac: None,
+            replies: Replies::Expected,
+            restarts: 0,
         };
         let name = offer.next_hop_name();
         self.change_offers(|own| {
             // A repeated command must not cause a failover.
-            offer.has_rules = own.get(&offer.id()).is_some_and(|earlier| earlier.has_rules);
+            if let Some(earlier) = own.get(&offer.id()) {
+                offer.has_rules = earlier.has_rules;
+                offer.mac = earlier.mac;
+            }
+            offer.restarts = own.values().map(|other| other.restarts).max().unwrap_or_default();
             own.retain(|_id, earlier| !offer.spec.replaces(&earlier.spec));
             own.insert(offer.id(), offer);
         })?;
@@ -151,7 +156,7 @@ impl ControlPlane {
     }
 
     /// Other hosts release a next hop when they know no router for it, as after the removal of this host
-    fn missing_next_hop(&self) -> Option<String> {
+    pub(super) fn missing_next_hop(&self) -> Option<String> {
         let routes = self.floating.offers.routes.values();
         let own = routes.filter_map(|offers| offers.get(&self.config.name));
         own.map(Offer::next_hop_name)
@@ -172,6 +177,19 @@ impl ControlPlane {
     /// Asks the other routers to take over one route of this host, or all
     pub fn hand_over_routes(&mut self, spec: Option<&RouteSpec>) {
         self.set_leaving(|offer| offer.is_leaving || spec.is_none_or(|spec| spec.replaces(&offer.spec)));
+    }
+
+    /// Asks the other routers to wait for the next run of this host, if a restart interrupts one of its paths
+    pub fn announce_restart(&mut self) -> Result<(), ApiError> {
+        let mut paths = self
+            .topology
+            .peers
+            .keys()
+            .filter_map(|peer| self.neighbors.path(*peer));
+        if paths.all(|path| path.kind() == PathKind::Fastdp) {
+            return Ok(());
+        }
+        self.change_offers(|own| own.values_mut().for_each(|offer| offer.restarts += 1))
     }
 
     /// Has this host contend for its routes again, after the stop of the previous run
@@ -199,7 +217,15 @@ impl ControlPlane {
                 if let Some(offer) = own.get_mut(&id) {
                     offer.has_rules = report.serials.is_some();
                     offer.fault = fault;
-                    offer.obstacle = report.obstacles.get(&id).cloned();
+                    offer.mac = report
+                        .macs
+                        .get(&offer.device)
+                        .copied()
+                        .filter(|_mac| offer.floats);
+                    if !offer.is_barred {
+                        offer.obstacle = report.obstacles.get(&id).cloned();
+                        offer.is_barred = report.barred.contains(&id);
+                    }
                 }
             }
         })?;
@@ -208,6 +234,40 @@ impl ControlPlane {
             .state
             .publish::<Receipts>(report.serials.unwrap_or_default())
             .map_err(no_room)
+    }
+
+    /// Judges the routes of this host by the counters of those for which it is the active router, by their ids
+    pub fn judge_routes(
+        &mut self,
+        traffic: &BTreeMap<String, RouteTraffic>,
+        now: Instant,
+    ) -> Result<(), ApiError> {
+        let name = self.config.name;
+        let state = &mut self.floating;
+        state.offers.follow(&mut self.auxiliary.table.state);
+        let mut earlier = std::mem::take(&mut state.witnesses);
+        let mut standings = BTreeMap::new();
+        for (id, offers) in &state.offers.routes {
+            let Some(offer) = offers.get(&name) else { continue };
+            let own = Standing {
+                replies: offer.replies,
+                is_leaving: offer.is_leaving,
+            };
+            let others = offers.iter().filter(|(host, _offer)| **host != name);
+            let others = Vec::from_iter(others.map(|(_host, other)| other.replies));
+            let mut witness = earlier.remove(id).unwrap_or_default();
+            standings.insert(
+                id.clone(),
+                witness.judge(own, traffic.get(id).copied(), &others, now),
+            );
+            state.witnesses.insert(id.clone(), witness);
+        }
+        self.change_offers(|own| {
+            for (offer, standing) in own.values_mut().zip(standings.into_values()) {
+                offer.replies = standing.replies;
+                offer.is_leaving = standing.is_leaving;
+            }
+        })
     }
 
     /// Tells the routers which containers of this host their routes select
@@ -254,7 +314,7 @@ impl ControlPlane {
     fn change_offers(&mut self, change: impl FnOnce(&mut BTreeMap<String, Offer>)) -> Result<(), ApiError> {
         let table = &mut self.auxiliary.table.state;
         let state = &mut self.floating;
-        state.is_outdated |= state.offers.follow(table);
+        state.offers.follow(table);
         let mut own = state.offers.of_host(self.config.name);
         change(&mut own);
         for offer in own.values_mut() {
@@ -266,176 +326,4 @@ impl ControlPlane {
         }
         table.publish::<RouteOffers>(own).map_err(no_room)
     }
-
-    pub(super) fn routes_snapshot(&self) -> Floating {
-        let mut snapshot = Floating::default();
-        for (id, offers) in &self.floating.offers.routes {
-            snapshot
-                .routes
-                .extend(self.advertised_route(id, offers, &mut snapshot.serials));
-        }
-        if snapshot.routes.is_empty() {
-            return snapshot;
-        }
-        snapshot
-            .routes
-            .sort_by_cached_key(|AdvertisedRoute { listed, .. }| {
-                (
-                    listed.selector.is_empty(),
-                    Reverse(listed.prefix.prefix()),
-                    Reverse(listed.selector.len()),
-                    listed.selector.clone(),
-                    // Routes that differ only in their egress addresses stand in for each other.
-                    listed.active.is_none(),
-                )
-            });
-        snapshot.lacks_next_hop = self.missing_next_hop().is_some();
-        snapshot.subnets = self.container_subnets();
-        let internal = self
-            .present_networks()
-            .filter(|network| network.internal == Some(true));
-        snapshot.internal = internal
-            .flat_map(|network| network.subnets.iter().copied())
-            .collect();
-        let is_covered = |address: &IpAddr| {
-            snapshot
-                .routes
-                .iter()
-                .any(|route| route.listed.prefix.contains(*address))
-        };
-        snapshot.underlay = self
-            .underlay_addresses()
-            .map(|(address, _host)| address)
-            .filter(is_covered)
-            .collect();
-        let mut paths = self
-            .topology
-            .peers
-            .keys()
-            .filter_map(|peer| self.neighbors.path(*peer));
-        snapshot.needs_daemon = !paths.any(|path| path.kind() == PathKind::Fastdp) && self.member_count() > 1;
-        snapshot
-    }
-
-    fn advertised_route(
-        &self,
-        id: &str,
-        offers: &BTreeMap<PeerName, Offer>,
-        serials: &mut BTreeMap<PeerName, u64>,
-    ) -> Option<AdvertisedRoute> {
-        let own = self.config.name;
-        let state = &self.floating;
-        let first = offers.values().next()?;
-        let entry = state.ledger.get(&first.next_hop_name());
-        let next_hop = entry.and_then(|entry| entry.ip()).unwrap_or(first.next_hop);
-        let holder = entry
-            .filter(|entry| entry.holder.is_some())
-            .map(|entry| entry.host);
-        let mut listed = ListedRoute::new(first.spec.prefix, first.spec.selector.clone(), next_hop);
-        listed.source = first.floating_source();
-        listed.accepted = state
-            .accepted
-            .iter()
-            .any(|accepted| covers(*accepted, listed.prefix));
-        listed.routers = offers
-            .iter()
-            .map(|(host, offer)| self.router(*host, offer, holder))
-            .collect();
-        listed.active = listed
-            .routers
-            .iter()
-            .find(|router| router.state == RouterState::Active)
-            .map(|router| router.host.clone());
-        let mut route = AdvertisedRoute {
-            id: id.to_owned(),
-            router_addresses: offers.values().map(|offer| offer.address).collect(),
-            own: listed
-                .routers
-                .iter()
-                .find(|router| router.host.name == own)
-                .cloned(),
-            is_held: holder == Some(own) && offers.contains_key(&own),
-            is_handed_over: state.handed_over.contains(&next_hop),
-            selected: BTreeSet::new(),
-            confirmed: BTreeSet::new(),
-            listed,
-        };
-        // The last holder counts also when it is gone, so that no route changes during a failover.
-        let last = entry
-            .map(|entry| entry.host)
-            .filter(|host| offers.get(host).is_some_and(|offer| offer.has_rules));
-        let receipt = last.and_then(|router| state.offers.receipts.get(&(router, own)));
-        let selections = state.offers.selections.get(&first.audience());
-        for ((host, address), serial) in selections.into_iter().flatten() {
-            if *host == own && receipt >= Some(serial) {
-                route.confirmed.insert(*address);
-            }
-            let has_moved = state
-                .ledger
-                .at(*address)
-                .is_some_and(|(_name, entry)| entry.host != *host);
-            if route.own.is_some() && !has_moved {
-                route.selected.insert(*address);
-                let latest = serials.entry(*host).or_default();
-                *latest = (*latest).max(*serial);
-            }
-        }
-        Some(route)
-    }
-
-    fn router(&self, host: PeerName, offer: &Offer, holder: Option<PeerName>) -> Router {
-        let state = if !self.forwards(host) {
-            RouterState::Unreachable
-        } else if offer.obstacle.is_some() {
-            RouterState::Unusable
-        } else if offer.works() && holder == Some(host) {
-            RouterState::Active
-        } else if offer.works() && !offer.is_leaving && self.is_running(host) {
-            RouterState::Standby
-        } else {
-            RouterState::Unusable
-        };
-        let mut router = Router::new(
-            self.directory().peer(host),
-            offer.spec.clone(),
-            offer.device.clone(),
-            state,
-        );
-        router.fault = offer.fault.as_ref().or(offer.obstacle.as_ref()).cloned();
-        router.managed = offer.managed;
-        router
-    }
-
-    /// Returns the range, and the subnets of networks and reservations outside of it
-    fn container_subnets(&self) -> BTreeSet<Ipv4Network> {
-        let range = self.config.ipam.as_ref().map(|ipam| ipam.range);
-        let of_reservations = self.floating.avoided.iter().filter(|subnet| subnet.prefix() < 32);
-        let all = self
-            .present_networks()
-            .flat_map(|network| &network.subnets)
-            .chain(of_reservations)
-            .copied();
-        all.filter(|subnet| range.is_none_or(|range| !subnet.is_subnet_of(range)))
-            .chain(range)
-            .collect()
-    }
-
-    fn underlay_addresses(&self) -> impl Iterator<Item = (IpAddr, PeerName)> {
-        let links = self
-            .topology
-            .peers
-            .values()
-            .flat_map(|record| record.connections.iter());
-        links.map(|(peer, link)| (link.address.ip(), peer))
-    }
-}
-
-fn covers(outer: IpNetwork, inner: IpNetwork) -> bool {
-    outer.prefix() <= inner.prefix() && outer.contains(inner.ip())
-}
-
-fn no_room(error: replica::table::WriteError) -> ApiError {
-    conflict(format!(
-        "other hosts cannot learn about the routes of this one: {error}"
-    ))
 }

@@ -142,6 +142,8 @@ pub(crate) struct Neighbors {
     sound: BTreeSet<PeerName>,
     deadlines: Deadlines<PeerName>,
     kernel_traffic: KernelTraffic,
+    /// Number of the changes of paths that were polled
+    pub(crate) path_changes: u64,
     strain: Strain,
     outputs: VecDeque<Output>,
 }
@@ -155,6 +157,7 @@ impl Neighbors {
             all: BTreeMap::new(),
             sound: BTreeSet::new(),
             deadlines: Deadlines::default(),
+            path_changes: 0,
             kernel_traffic: KernelTraffic::default(),
             strain: Strain::default(),
             outputs: VecDeque::new(),
@@ -424,6 +427,7 @@ impl Neighbors {
     /// Returns the next output
     pub(crate) fn poll_output(&mut self) -> Option<Output> {
         let output = self.outputs.pop_front();
+        self.path_changes += u64::from(matches!(output, Some(Output::PathChanged(_))));
         if matches!(output, Some(Output::FastdpHeartbeat { .. }))
             && self.settings.fastdp.capabilities().counts_heartbeats
         {

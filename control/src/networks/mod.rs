@@ -66,7 +66,6 @@ impl ControlPlane {
         let have_lists_changed = self.auxiliary.holders.state.take_subnets().is_some();
         let has_topic_changed = self.absent_hosts.update(&mut self.auxiliary.table.state, now);
         let have_reservations_changed = std::mem::take(&mut self.floating.has_avoided_changed);
-        self.floating.is_outdated |= have_networks_changed;
         if !(have_networks_changed || have_lists_changed || has_topic_changed || have_reservations_changed) {
             return false;
         }

@@ -77,6 +77,8 @@ pub(crate) struct Registry {
     lists: HostLists<Published>,
     known: KnownNetworks,
     has_changed: bool,
+    /// Number of the changes that were taken
+    pub(crate) version: u64,
     reserved: Vec<std::net::Ipv4Addr>,
 }
 
@@ -86,6 +88,7 @@ impl Registry {
             lists: HostLists::new(name, identity, epoch),
             known: KnownNetworks::default(),
             has_changed: false,
+            version: 0,
             reserved: Vec::new(),
         }
     }
@@ -158,6 +161,7 @@ impl Registry {
 
     /// Returns everything to store, if it has changed since the last call
     pub(super) fn take_changed(&mut self) -> Option<KnownNetworks> {
+        self.version += u64::from(self.has_changed);
         std::mem::take(&mut self.has_changed).then(|| self.known.clone())
     }
 

@@ -313,7 +313,7 @@ impl Host {
                 Persist::Bans(bans) => persisted.bans = bans,
                 Persist::Networks(networks) => persisted.networks = networks,
                 Persist::KnownNetworks(known) => persisted.known_networks = Some(known),
-                Persist::Table(sections) => table.extend(sections),
+                Persist::Table(sections) | Persist::Claim(_, sections) => table.extend(sections),
                 Persist::Ipam(_number, change) if self.keeps_allocation => {
                     persisted.ipam.get_or_insert_default().apply(change);
                 }
@@ -341,7 +341,9 @@ impl Host {
     pub(super) fn poll_command(&mut self, now: Instant) -> Option<Command> {
         let plane = self.plane.as_mut()?;
         let command = plane.poll_command(now)?;
-        if let (Command::Persist(Persist::Ipam(number, _)), true) = (&command, self.has_disk) {
+        if let Command::Persist(Persist::Ipam(number, _) | Persist::Claim(number, _)) = &command
+            && self.has_disk
+        {
             plane.persisted(*number, now);
         }
         Some(command)

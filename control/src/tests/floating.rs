@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
 use api::{AdvertiseRequest, ErrorKind, RouteSpec};
+use endpoints::floating::RouteTraffic;
 use gossip::Departure;
 use model::ContainerId;
 use rand::rngs::StdRng;
@@ -14,7 +15,7 @@ use super::addresses::{request, restart};
 use super::ms;
 use crate::floating::Reservations;
 use crate::sim::{Setup, Wire, World};
-use crate::{ControlPlane, IpamRequest, RequestId, RouterReport, Uplink};
+use crate::{Command, ControlPlane, IpamRequest, RequestId, Response, RouterReport, Uplink};
 
 const HOSTS: usize = 4;
 const MINUTE: Duration = Duration::from_secs(60);
@@ -163,30 +164,91 @@ fn a_host_that_starts_alone_waits_before_it_creates_a_reservation() {
 }
 
 #[test]
-#[ignore = "slow"]
-fn a_full_host_still_holds_and_routes_and_gets_room_by_a_release() {
+fn the_last_host_keeps_more_reservations_than_its_section_holds() {
+    const EACH: u32 = 140;
     let mut world = with_reservation();
-    let name = |number: u32| format!("{}{number}", "n".repeat(300));
-    let add = |world: &mut World, number| {
-        reserve(world, 0, &name(number), (ADDRESS.to_bits() + 100 + number).into())
+    for (host, first) in [(0, 1000), (1, 2000), (2, 3000)] {
+        act(&mut world, host, |plane, now| {
+            for number in first..first + EACH {
+                let address = Ipv4Addr::from_bits(ADDRESS.to_bits() + number);
+                plane
+                    .reserve(&format!("{number:0317}"), address.into(), None, now)
+                    .unwrap();
+            }
+        });
+    }
+    world.run(MINUTE);
+    for host in 0..2 {
+        world.unplug(host);
+        world.run(MINUTE);
+        let gone = world.hosts[host].name().to_string();
+        request(&mut world, 2, IpamRequest::RemovePeer(gone));
+    }
+    world.run(MINUTE);
+
+    world.unplug(3);
+    world.kill(2);
+    world.hosts[2].keeps_allocation = true;
+    world.boot(2);
+
+    assert_eq!(world.hosts[2].plane().reservations().len(), 1 + 3 * EACH as usize);
+}
+
+#[test]
+fn a_claim_that_is_not_stored_names_its_address() {
+    let mut world = with_reservation();
+    let now = world.now();
+    let plane = world.hosts[1].plane.as_mut().unwrap();
+
+    plane.claim_reserved(RequestId(7), container(), ADDRESS.into(), now);
+    plane.persist_failed(u64::MAX, "the disk is full", now);
+
+    let gives_back = |command| {
+        matches!(
+            command,
+            Command::Reply(_, Ok(Response::AddressNotPersisted { .. }))
+        )
     };
-    let count = (0..1000)
-        .find(|number| add(&mut world, *number).is_err())
-        .unwrap();
+    assert!(std::iter::from_fn(|| plane.poll_command(now)).any(gives_back));
+}
 
-    claim(&mut world, 0);
-    advertise(&mut world, 0, 0);
-    assert_eq!([holders(&mut world), routers(&mut world)], [[0], [0]]);
+#[test]
+fn routers_without_replies_hand_over_once_whatever_their_priorities() {
+    let mut world = with_reservation();
+    advertise(&mut world, 0, 1);
+    advertise(&mut world, 1, 0);
+    let mut traffic = RouteTraffic::default();
+    // Returns the routers in their order, while only these ones get replies.
+    let mut history = |world: &mut World, working: &[usize]| {
+        let mut seen = Vec::new();
+        for _reading in 0..20 {
+            traffic.attempts += 1;
+            traffic.replies += u64::from(routers(world).iter().any(|router| working.contains(router)));
+            for host in 0..2 {
+                act(world, host, |plane, now| {
+                    let route = plane.floating(now).routes[0].clone();
+                    let readings = BTreeMap::from_iter(route.is_held.then_some((route.id, traffic)));
+                    plane.judge_routes(&readings, now).unwrap();
+                });
+            }
+            world.run(ms(1500));
+            seen.extend(routers(world));
+        }
+        seen.dedup();
+        seen
+    };
 
-    for number in 0..100 {
-        act(&mut world, 0, |plane, now| {
-            plane.release_reservation(&name(number), now)
-        })
-        .unwrap();
-    }
-    for number in count..count + 95 {
-        add(&mut world, number).unwrap();
-    }
+    assert_eq!(history(&mut world, &[]), [0, 1], "the server is down");
+    assert_eq!(
+        history(&mut world, &[0, 1]),
+        [0],
+        "it is back, so the priority counts again"
+    );
+    assert_eq!(
+        history(&mut world, &[1]),
+        [0, 1],
+        "the LAN of the first router fails"
+    );
 }
 
 #[test]

@@ -54,7 +54,7 @@ const fn yes() -> bool {
 pub struct AdvertiseRequest {
     /// The route
     pub route: RouteSpec,
-    /// It comes from an annotation of the Node, and ends with that
+    /// It comes from an annotation of the Node or from the chart, and ends with that
     #[serde(default)]
     pub managed: bool,
 }
@@ -95,8 +95,26 @@ pub struct Router {
     /// The reason for which it is unusable
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fault: Option<String>,
-    /// The route comes from an annotation of its Node
+    /// The route comes from an annotation of its Node, or from the chart
     pub managed: bool,
+    /// The outcome of the connections that it has forwarded
+    #[serde(default)]
+    pub replies: Replies,
+}
+
+/// The outcome of the connections that a router has forwarded
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Replies {
+    /// Attempts to open TCP connections fail, and no connection gets a reply
+    Missing,
+    /// That was so, and the router has seen no reply since
+    WereMissing,
+    /// Nothing speaks against the router
+    #[default]
+    #[serde(other)]
+    Expected,
 }
 
 /// The role of a router
@@ -265,6 +283,19 @@ impl ListedRoute {
             routers: Vec::new(),
         }
     }
+
+    /// Returns the router that forwards the packets now
+    pub fn active_router(&self) -> Option<&Router> {
+        self.routers
+            .iter()
+            .find(|router| router.state == RouterState::Active)
+    }
+
+    /// Returns the number of routers that can take over
+    pub fn standbys(&self) -> usize {
+        let is_standby = |router: &&Router| router.state == RouterState::Standby;
+        self.routers.iter().filter(is_standby).count()
+    }
 }
 
 impl Router {
@@ -277,6 +308,7 @@ impl Router {
             state,
             fault: None,
             managed: false,
+            replies: Replies::Expected,
         }
     }
 }

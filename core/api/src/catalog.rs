@@ -78,6 +78,9 @@ catalog! {
     PORT = "port", Error, Port, probe: false, "failures.md",
         "Another program has disabled or isolated a port of the bridge.",
         "Undo that setting with the command in the message.";
+    STEERING = "steering", Warning, Switch, probe: false, "broadcasts.md",
+        "The kernel refuses the rules that steer ARP or multicast, so every container gets these frames.",
+        "Use a kernel that has nftables for bridges, or set `--steering=off`.";
     STORE = "store", Error, Store, probe: true, "failures.md",
         "The state cannot be written to the disk.",
         "Free space, or mount the disk writable; weaved continues by itself.";
@@ -174,6 +177,12 @@ catalog! {
     ROUTE_DOWN = "route_down", Error, LocalNetwork, probe: false, "routing.md",
         "The packets of containers on an advertised route are lost.",
         "Start or repair one of the routers that `weavectl route ls` shows.";
+    ROUTE_SILENT = "route_silent", Error, LocalNetwork, probe: false, "routing.md",
+        "Attempts to open connections through a route fail, and no connection gets a reply.",
+        "Check the router's LAN, its firewall's chain for forwarding, and the server.";
+    ROUTE_STANDBY_LOST = "route_standby_lost", Warning, LocalNetwork, probe: false, "routing.md",
+        "A route has several routers, but none that is known to work can take over.",
+        "Start or repair the router in the message, or remove it with `weavectl rmpeer`.";
     ROUTE_UNUSED = "route_unused", Warning, LocalNetwork, probe: false, "routing.md",
         "A route selects containers of this host, which does not accept it.",
         "Restart weaved with an `--accept-routes` that covers the prefix.";

@@ -62,6 +62,32 @@ pub struct FullStatus {
     pub warnings: Vec<CodedProblem>,
 }
 
+/// The packets that a device or a queue of the kernel has dropped for one reason
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct DeviceDrops {
+    /// A device, `containers` or `tunnels` for all of these, or `kernel`
+    pub place: String,
+    /// The label `reason` of `weave_drops_total`
+    pub reason: String,
+    /// Their number since the start of weaved
+    pub packets: u64,
+    /// They are part of normal operation, such as frames of unknown protocols
+    pub is_harmless: bool,
+}
+
+impl DeviceDrops {
+    /// Returns a count
+    pub const fn new(place: String, reason: String, packets: u64, is_harmless: bool) -> Self {
+        Self {
+            place,
+            reason,
+            packets,
+            is_harmless,
+        }
+    }
+}
+
 #[derive(Deserialize, JsonSchema)]
 struct ReceivedStatus {
     #[serde(flatten)]

@@ -23,7 +23,7 @@ use crate::{
     ListedPolicy, PoliciesChanged, PoliciesRequest, PolicyVerdict, VerdictRequest,
 };
 use crate::{CreateNetworkRequest, ListedNetwork, MakeRoomRequest, NetworkRef, NetworkSpec, NetworksReport};
-use crate::{FailedStart, FullStatus, RuntimeList};
+use crate::{DeviceDrops, FailedStart, FullStatus, RuntimeList};
 use crate::{PairsRequest, PolicyEvent, PolicyExplanation, PolicyGap, PolicyPreview, StagedFlow};
 use model::Target;
 
@@ -285,6 +285,8 @@ routes! {
     COMPARE_CONTAINERS: POST "/v1/agents/containers", RuntimeList => bool;
     /// Takes a start that has failed outside weaved; it is a problem until one succeeds, for at most five minutes
     FAILED_START: POST "/v1/containers/failed-start", FailedStart => ();
+    /// The packets that devices and queues have dropped; the status has the drops of weaved itself
+    DEVICE_DROPS: GET "/v1/drops", () => Vec<DeviceDrops>;
     /// This description
     OPENAPI: GET "/v1/openapi.json", () => serde_json::Value;
     /// The complete state of weaved
@@ -293,6 +295,8 @@ routes! {
     REPORT: GET "/v1/report", PeersPage => Report;
     /// Stops weaved; containers stay attached and flows stay in the kernel
     STOP: POST "/v1/stop", () => Stopping;
+    /// Stops weaved before its next start; an active router hands nothing over
+    STOP_FOR_RESTART: POST "/v1/stop-for-restart", () => Stopping;
     /// Leaves the network, removes the state of this host, and stops weaved
     RESET: POST "/v1/reset", () => Stopping;
 }

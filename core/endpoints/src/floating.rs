@@ -28,6 +28,8 @@ pub struct Floating {
     pub needs_daemon: bool,
     /// A route of this host needs a new address for its next hop
     pub lacks_next_hop: bool,
+    /// The MAC addresses of the routers with an egress address; none if one has not told its own
+    pub router_macs: Option<BTreeSet<Mac>>,
 }
 
 /// A reserved address
@@ -41,6 +43,8 @@ pub struct Reserved {
     pub is_here: bool,
     /// The container of this host that has claimed it, and not given it back
     pub claimant: Option<ContainerId>,
+    /// The container of the latest claim, on any host
+    pub holder: Option<ContainerId>,
     /// Changes whenever its holder should announce it; zero before the first time
     pub announcement: u64,
 }
@@ -60,10 +64,21 @@ pub struct AdvertisedRoute {
     pub is_held: bool,
     /// It has the next hop from a router that knows of the change
     pub is_handed_over: bool,
+    /// A router has found its egress address on a machine that is no router
+    pub is_barred: bool,
     /// On a router: the selected containers of all hosts
     pub selected: BTreeSet<Ipv4Addr>,
     /// The selected containers of this host for which the holder of the next hop has its rule
     pub confirmed: BTreeSet<Ipv4Addr>,
+}
+
+/// The packets that a router has counted for a route; only their changes have a meaning
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct RouteTraffic {
+    /// Attempts of containers to open a TCP connection
+    pub attempts: u64,
+    /// Packets of servers that it has passed on to containers
+    pub replies: u64,
 }
 
 /// The bearing of a route on an endpoint
@@ -85,7 +100,50 @@ pub enum RouteUse {
     Routed(Ipv4Addr),
 }
 
+impl AdvertisedRoute {
+    /// Returns a route that this host does not advertise
+    pub const fn new(id: String, listed: ListedRoute) -> Self {
+        Self {
+            id,
+            listed,
+            router_addresses: Vec::new(),
+            own: None,
+            is_held: false,
+            is_handed_over: false,
+            is_barred: false,
+            selected: BTreeSet::new(),
+            confirmed: BTreeSet::new(),
+        }
+    }
+}
+
 impl Floating {
+    /// Returns the routes for which containers have rules; the first one that covers a packet counts
+    pub fn in_use(&self) -> impl Iterator<Item = &AdvertisedRoute> {
+        self.routes.iter().filter(|route| {
+            // A required route may lack any router. Only selected containers must not take another way then.
+            let is_void = route.listed.routers.is_empty() && route.listed.selector.is_empty();
+            !is_void && self.wider_stand_in(&route.listed).is_none()
+        })
+    }
+
+    /// Returns the wider route that takes the packets of one without a router
+    pub fn wider_stand_in(&self, route: &ListedRoute) -> Option<&ListedRoute> {
+        // A standby is about to take over.
+        if route.active.is_some() || route.standbys() > 0 {
+            return None;
+        }
+        let keeps_source = |other: &ListedRoute| {
+            route.selector.is_empty() || route.source.is_some() && other.source == route.source
+        };
+        let is_wider = |other: &ListedRoute| {
+            other.prefix.prefix() < route.prefix.prefix() && other.prefix.contains(route.prefix.ip())
+        };
+        let all = self.routes.iter().map(|other| &other.listed);
+        all.filter(|other| other.accepted && other.active.is_some() && other.selector == route.selector)
+            .find(|other| is_wider(other) && keeps_source(other))
+    }
+
     /// Returns the addresses of an endpoint that are reserved
     pub fn reserved_of(&self, record: &Record) -> Vec<Ipv4Addr> {
         let mut addresses = ipv4_addresses(&record.addresses);

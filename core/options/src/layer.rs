@@ -84,6 +84,35 @@ impl Layer {
         Self::from_matches(&command, &command.clone().try_get_matches_from(args)?, source)
     }
 
+    /// Like [`Self::from_args`] for the flags that a launch has stored; leaves out unknown ones, with a warning each
+    ///
+    /// # Errors
+    ///
+    /// If a known flag is invalid.
+    pub fn from_stored<Options: Args>(
+        words: &[String],
+        source: &Source,
+    ) -> Result<(Self, Vec<String>), clap::Error> {
+        let mut known = Vec::from_iter(words);
+        let mut warnings = Vec::new();
+        loop {
+            let error = match Self::from_args::<Options>(known.iter().copied(), source) {
+                Ok(layer) => return Ok((layer, warnings)),
+                Err(error) => error,
+            };
+            let is_unknown = |word: &&String| {
+                let alone = Self::from_args::<Options>([*word], source);
+                alone.is_err_and(|error| error.kind() == ErrorKind::UnknownArgument)
+            };
+            let flag = known.remove(known.iter().position(is_unknown).ok_or(error)?);
+            // Its value may be a secret.
+            let name = flag.split('=').next().unwrap_or_default();
+            warnings.push(format!(
+                "the stored flag {name} has no effect, because this version does not know it; weavectl restart removes it"
+            ));
+        }
+    }
+
     fn from_matches(command: &Command, matches: &ArgMatches, source: &Source) -> Result<Self, clap::Error> {
         let mut layer = Self::default();
         for arg in command.get_arguments() {

@@ -72,7 +72,7 @@ impl Sources<'_> {
     ///
     /// If a source is invalid, or the command line requests help.
     pub fn weaved(&self, passwords: OtherPasswords) -> Result<Startup<WeavedArgs>, clap::Error> {
-        let mut above = self.above_file::<WeavedArgs>()?;
+        let (mut above, unknown) = self.above_file::<WeavedArgs>("WEAVED_FLAGS")?;
         if above.has("reset") {
             let is_used = |name: &str| FOR_RESET.contains(&name);
             let warnings = self.file.check(&above, is_used);
@@ -86,9 +86,9 @@ impl Sources<'_> {
         let known = names::<WeavedArgs>();
         let is_used = |name: &str| name == PASSWORD || known.iter().any(|known| known == name);
         let warnings = self.file.check(&above, is_used).map_err(invalid)?;
-        let kept = (self.variable)(KEPT_FLAGS).unwrap_or_default();
-        let mut kept =
-            Layer::from_args::<WeavedArgs>(env_file::split(&kept.to_string_lossy()), &Source::Kept)?;
+        let (mut kept, unknown_kept) =
+            Layer::from_stored::<WeavedArgs>(&self.words(KEPT_FLAGS), &Source::Kept)?;
+        let warnings = [warnings, unknown, unknown_kept].concat();
         if passwords.credential {
             kept.remove(PASSWORD);
         }
@@ -105,16 +105,30 @@ impl Sources<'_> {
     ///
     /// If a source is invalid, or the command line requests help.
     pub fn docker(&self) -> Result<Startup<DockerArgs>, clap::Error> {
-        let above = self.above_file::<DockerArgs>()?;
+        let (above, unknown) = self.above_file::<DockerArgs>("WEAVE_DOCKER_FLAGS")?;
         // weaved reports its domain, for which a flag may have replaced the file's.
         let known = names::<DockerArgs>();
         let is_used = |name: &str| name != "dns-domain" && known.iter().any(|known| known == name);
         let warnings = self.file.check(&above, is_used).map_err(invalid)?;
-        startup(above.over(&self.file.settings().only(is_used)), warnings)
+        startup(
+            above.over(&self.file.settings().only(is_used)),
+            [warnings, unknown].concat(),
+        )
     }
 
-    fn above_file<Program: Parser + Args>(&self) -> Result<Layer, clap::Error> {
-        let flags = Layer::from_args::<Program>(&self.args, &Source::Flag).map_err(|error| {
+    fn words(&self, variable: &str) -> Vec<String> {
+        env_file::split(&(self.variable)(variable).unwrap_or_default().to_string_lossy())
+    }
+
+    /// Returns the flags over the variables, and warnings; a unit takes its flags from the variable `stored`
+    fn above_file<Program: Parser + Args>(&self, stored: &str) -> Result<(Layer, Vec<String>), clap::Error> {
+        let stored = self.words(stored);
+        // A later release may have stored them, while a typed flag that is unknown is a mistake.
+        let flags = match self.args.iter().eq(stored.iter().map(String::as_str)) {
+            true => Layer::from_stored::<Program>(&stored, &Source::Flag),
+            false => Layer::from_args::<Program>(&self.args, &Source::Flag).map(|flags| (flags, Vec::new())),
+        };
+        let (flags, warnings) = flags.map_err(|error| {
             let describing = [
                 ErrorKind::DisplayHelp,
                 ErrorKind::DisplayVersion,
@@ -131,7 +145,7 @@ impl Sources<'_> {
                 .filter(|help| help.kind() == error.kind())
                 .unwrap_or(error)
         })?;
-        Ok(flags.over(&variables::<Program>(self.variable)))
+        Ok((flags.over(&variables::<Program>(self.variable)), warnings))
     }
 }
 
@@ -206,6 +220,24 @@ mod tests {
         assert_eq!(port("", &[("WEAVE_PORT", ""), kept], "WEAVE_PORT=3"), 3);
         assert_eq!(port("", &[kept], "WEAVE_PORT="), 4);
         assert_eq!(port("--port 1", &[], "WEAVE_PORT=many"), 1);
+    }
+
+    #[test]
+    fn an_unknown_flag_is_a_warning_only_if_a_launch_has_stored_it() {
+        let line = "--future=secret --port=7000";
+        assert_eq!(
+            weaved(line, &[], "").unwrap_err().kind(),
+            ErrorKind::UnknownArgument
+        );
+        for (args, variable) in [(line, "WEAVED_FLAGS"), ("", KEPT_FLAGS)] {
+            let startup = weaved(args, &[(variable, line)], "").unwrap();
+            let warnings = startup.warnings.concat();
+            assert!(
+                warnings.contains("--future ") && !warnings.contains("secret"),
+                "{warnings}"
+            );
+            assert_eq!(startup.args.options.port, 7000);
+        }
     }
 
     #[test]

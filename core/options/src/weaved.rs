@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
-use clap::builder::FalseyValueParser;
+use clap::builder::{FalseyValueParser, PossibleValuesParser, TypedValueParser};
 use clap::{Args, Parser, ValueEnum};
 use ipnetwork::{Ipv4Network, Ipv6Network};
 use model::{Domain, IfName, NetworkName, NickName, PeerName, Target};
@@ -62,6 +62,9 @@ pub struct WeavedArgs {
     /// Derive the key of the password for the next start, while another weaved still runs, and exit
     #[arg(long, conflicts_with = "reset")]
     pub prepare: bool,
+    /// A route in JSON that some host should advertise, as weave-kube has it from the chart
+    #[arg(long, hide = true, value_parser = |text: &str| serde_json::from_str::<api::RouteSpec>(text))]
+    pub require_route: Vec<api::RouteSpec>,
 }
 
 /// Options of weaved that weavectl launch has as well
@@ -178,8 +181,9 @@ pub struct WeavedOptions {
     #[arg(long, value_name = "DURATION", default_value = "5m",
         value_parser = zero_or_between(Period::from_secs(1), HOUR))]
     pub stop_grace: Period,
-    /// Send ARP only to the holder of an address, and multicast only to members; off floods both to all containers
-    #[arg(long, value_name = "STATE", value_enum, default_value_t = OnOff::On)]
+    /// Frames that go only to those who need them: requests (ARP and neighbor solicitations), on (also multicast,
+    /// which a new member may miss for a moment), or off
+    #[arg(long, value_name = "STATE", default_value = "requests", value_parser = steering())]
     pub steering: OnOff,
     /// Address and port for Prometheus, such as 127.0.0.1:6782: metrics at /metrics, health at /healthz
     /// [default: none]
@@ -330,6 +334,14 @@ pub enum OnOff {
     On,
     /// Disabled
     Off,
+    /// Only for `--steering`: enabled for requests, and disabled for multicast
+    #[value(skip)]
+    Requests,
+}
+
+fn steering() -> impl TypedValueParser<Value = OnOff> {
+    let values = PossibleValuesParser::new(["requests", "on", "off"]);
+    values.map(|text| OnOff::from_str(&text, false).unwrap_or(OnOff::Requests))
 }
 
 impl WeavedArgs {

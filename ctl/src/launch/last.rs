@@ -16,7 +16,7 @@ use options::{
 
 use super::args::LaunchArgs;
 use super::launch_files::{WEAVE_DOCKER, socket_of};
-use super::record::{HEADER, Record, WEAVED_FLAGS, words};
+use super::record::{self, HEADER, Record, WEAVED_FLAGS, words};
 use super::unit_lifecycle::{self, UNIT};
 use super::{files, systemd};
 use crate::conf;
@@ -41,7 +41,7 @@ impl Running {
         let process = process::find_running("weaved", socket)?;
         let arguments = process.arguments()?;
         let variables = options::variables::<WeavedArgs>(&|name| process.variable(name).map(Into::into));
-        let flags = Layer::from_args::<WeavedArgs>(&arguments, &Source::Flag).ok()?;
+        let (flags, _warnings) = Layer::from_stored::<WeavedArgs>(&arguments, &Source::Flag).ok()?;
         let output = fs::read_link(format!("/proc/{}/fd/2", process.pid())).ok();
         Some(Self {
             process,
@@ -97,7 +97,7 @@ pub(super) fn find(given: &Layer, socket: &Path, running: Option<&Running>) -> R
     }
     // A launch beside a running weaved changes only weave-docker.
     let docker = match WEAVE_DOCKER.flags_for(socket) {
-        Some(flags) => Layer::from_args::<DockerArgs>(flags, &Source::Flag)?.of::<DockerOptions>(),
+        Some(flags) => record::stored::<DockerArgs>(&flags, &Source::Flag)?.of::<DockerOptions>(),
         None if running.is_some() => Layer::from_args::<LaunchArgs>(["--no-docker"], &Source::Flag)?,
         None => return Ok(Some(record)),
     };
@@ -150,7 +150,7 @@ fn remember_targets(running: &Running, daemon: &Daemon) -> Result<()> {
     let Some(stored) = stored.filter(is_of_launch) else {
         return Ok(());
     };
-    let mut flags = Layer::from_args::<WeavedArgs>(&running.arguments, &Source::Flag)?;
+    let mut flags = record::stored::<WeavedArgs>(&running.arguments, &Source::Flag)?;
     if !flags.has(PEERS) {
         return Ok(());
     }

@@ -91,7 +91,14 @@ pub(super) fn words(text: &str, name: &str) -> Vec<String> {
 }
 
 fn flags<Options: Args>(text: &str, name: &str, source: &Source) -> Result<Layer> {
-    Ok(Layer::from_args::<Options>(words(text, name), source)?)
+    stored::<Options>(&words(text, name), source)
+}
+
+/// Parses the flags of a launch, which may have been one of a later release
+pub(super) fn stored<Options: Args>(words: &[String], source: &Source) -> Result<Layer> {
+    let (layer, warnings) = Layer::from_stored::<Options>(words, source)?;
+    warnings.iter().for_each(|warning| crate::print::warning(warning));
+    Ok(layer)
 }
 
 #[cfg(test)]

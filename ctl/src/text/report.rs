@@ -28,7 +28,7 @@ impl Display for Report<'_> {
 fn weaved(f: &mut fmt::Formatter<'_>, report: &api::Report) -> fmt::Result {
     let ready = if report.ready { "ready" } else { "not ready" };
     writeln!(f, "weaved is {ready}")?;
-    write!(f, "{}", Status(&report.status, None))?;
+    write!(f, "{}", Status(&report.status, None, &[]))?;
     section(
         f,
         "connections",

@@ -19,7 +19,11 @@ pub(crate) struct HostPage<'a>(pub(crate) &'a HostStatus);
 impl Display for HostPage<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self(status) = self;
-        write!(f, "{}", Status(&status.weaved.report, status.agent.as_ref()))?;
+        write!(
+            f,
+            "{}",
+            Status(&status.weaved.report, status.agent.as_ref(), &status.device_drops)
+        )?;
         if let Some(ipv6) = &status.ipv6 {
             let prefix = ipv6.prefix.map(|prefix| prefix.to_string());
             field(
@@ -61,11 +65,15 @@ impl Display for HostPage<'_> {
 }
 
 /// Prints one section for each service
-pub(crate) struct Status<'a>(pub(crate) &'a StatusReport, pub(crate) Option<&'a Agent>);
+pub(crate) struct Status<'a>(
+    pub(crate) &'a StatusReport,
+    pub(crate) Option<&'a Agent>,
+    pub(crate) &'a [api::DeviceDrops],
+);
 
 impl Display for Status<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self(status, agent) = self;
+        let Self(status, agent, device_drops) = self;
         let router = &status.router;
         if status.problems.is_empty() {
             write!(f, "ok: {}", summary(status))?;
@@ -173,9 +181,14 @@ impl Display for Status<'_> {
             "SleeveThreads",
             format_args!("{} each way", status.sleeve_threads),
         )?;
-        let mut drops = status.drops.clone();
-        drops.retain(|reason, _count| !HARMLESS.contains(reason));
-        field(f, "Drops", counts(&drops))?;
+        let of_weaved = status
+            .drops
+            .iter()
+            .filter(|(reason, count)| **count > 0 && !HARMLESS.contains(reason));
+        let mut drops = Vec::from_iter(of_weaved.map(|(reason, count)| format!("{count} {reason}")));
+        let of_devices = device_drops.iter().filter(|drops| !drops.is_harmless);
+        drops.extend(of_devices.map(|drops| format!("{} {}: {}", drops.packets, drops.place, drops.reason)));
+        field(f, "Drops", list(&drops))?;
         if !status.repairs.is_empty() {
             field(f, "Repairs", counts(&status.repairs))?;
         }

@@ -34,11 +34,7 @@ impl fmt::Display for Routed {
         )?;
         if let Some(cause) = &self.way.cause {
             writeln!(f, "They are not delivered: {}", clean(cause))?;
-        } else if let Some(router) = route
-            .routers
-            .iter()
-            .find(|router| Some(&router.host) == route.active.as_ref())
-        {
+        } else if let Some(router) = route.active_router() {
             let source = match router.spec.source {
                 Some(source) => format!("the source {source}"),
                 None if router.spec.masquerade => "its own address as their source".to_owned(),

@@ -352,6 +352,14 @@ impl Attachments {
             self.undo(record, change).await;
             return Err(error);
         }
+        if was_muted {
+            // Until the record was published, a check of the host could set the port down again.
+            inner
+                .namespaces
+                .converge(inner.namespaces.host(), Depth::Changes)
+                .await;
+            let _otherwise_repaired = inner.links.ensure_up(&record.host_if).await;
+        }
         self.keep_labels(record);
         // Before the names, so that no resolver remembers that they have no IPv6 address.
         inner.dual_stack.publish().await;

@@ -108,10 +108,7 @@ impl Attachments {
     ///
     /// `at_start` is the description with which a pod starts; the list may not have that pod yet.
     pub(super) fn pod_labels(&self, record: &Record, at_start: Option<PodDescription>) -> Option<Labels> {
-        let pod = record
-            .pod
-            .as_ref()
-            .filter(|_pod| self.0.namespaces.sources().accepts_routes)?;
+        let pod = record.pod.as_ref()?;
         let mut labels = match self.0.pods.of(record).or(at_start) {
             Some(description) => description.labels,
             // A deleted pod keeps its route until it has ended.

@@ -151,8 +151,9 @@ impl Attachments {
 
     /// Restores the interface of a container, and reports a failure as a problem; returns false after a transient error
     async fn repair(&self, record: &Record, repairs: &Repairs) -> bool {
+        // The wanted state of the host keeps its port down.
         if record.is_muted {
-            return self.0.links.ensure_down(&record.host_if).await.is_ok();
+            return true;
         }
         let Some(record) = &self.follow_prefix(record).await else {
             return false;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use api::{ApiError, CodedProblem, ErrorKind, catalog};
 use endpoints::Record;
 use endpoints::floating::{Floating, RouteUse};
+use endpoints::wanted::Item;
 use ipnetwork::IpNetwork;
 use service::repairs::Repairs;
 
@@ -136,8 +137,10 @@ impl Attachments {
             // The address was reserved under the running container, or the state of this host is incomplete.
             let is_new = !record.reserved.contains(&address.ip());
             if !record.is_muted && (is_new || reserved.is_here) {
+                // After a lost state, the claim of this very container stands until its host's former name is gone.
+                let is_own_claim = is_new && reserved.holder.as_ref() == Some(&key);
                 match inner.network.claim_at_once(&key, address).await {
-                    Err(error) if error.kind != ErrorKind::Conflict => return false,
+                    Err(error) if error.kind != ErrorKind::Conflict || is_own_claim => return false,
                     Ok(()) | Err(_) => {}
                 }
             }
@@ -148,8 +151,14 @@ impl Attachments {
         if !record.is_muted {
             return true;
         }
-        if let Err(error) = inner.links.ensure_down(&record.host_if).await {
-            log::warn!("cannot mute container {}: {error}", record.title());
+        let failures = inner
+            .namespaces
+            .converge(inner.namespaces.host(), Depth::Changes)
+            .await;
+        if failures
+            .iter()
+            .any(|failure| matches!(&failure.item, Item::Muted(port) if port.name == record.host_if))
+        {
             return false;
         }
         ensure::set_endpoint(&inner.datapath, &record).await;

@@ -458,6 +458,7 @@ impl Host {
             widening: endpoints::Widening::default(),
             device: "weave".parse().unwrap(),
             mac: datapath.mac().await.unwrap(),
+            tables: netfilter::tables::Tables::new("weave".parse().unwrap(), repairs.clone()),
         };
         let attachments = Attachments::open(
             links.clone(),

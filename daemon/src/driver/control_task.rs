@@ -21,6 +21,7 @@ use endpoints::ClosedNetworks;
 use gossip::{Departure, DialId, Disconnect};
 use model::PeerName;
 use path::mtu;
+use replica::table::{Section, is_annex};
 use store::{Mark, Progress, Slot, Store, Written};
 use tokio::net::TcpStream;
 use tokio::sync::{mpsc, watch};
@@ -142,7 +143,7 @@ impl Control {
             self.take_turn(input);
         }
         let departure = match shutdown.ending() {
-            Ending::Signal | Ending::Stop => Departure::Restart,
+            Ending::Signal | Ending::Restart | Ending::Stop => Departure::Restart,
             Ending::Reset => Departure::Leave,
         };
         let now = Instant::now();
@@ -373,18 +374,35 @@ impl Control {
                 self.store.put(Slot::NETWORKS, &networks)
             }
             Persist::KnownNetworks(known) => self.store.put(Slot::KNOWN_NETWORKS, &known),
-            Persist::Table(sections) => self.store.put_entries(Slot::TABLE, &sections),
+            Persist::Table(sections) => self.put_sections(sections),
+            Persist::Claim(number, sections) => {
+                let written = self.put_sections(sections);
+                self.await_write(written, number)
+            }
             Persist::Ipam(number, change) => {
                 let written = self.store.put_addresses(change, &Mark::now());
-                if self.unwritten.len() >= MAX_UNWRITTEN {
-                    self.unwritten.pop_back();
-                }
-                let in_store = written.number();
-                self.unwritten.extend(in_store.map(|in_store| (in_store, number)));
-                written
+                self.await_write(written, number)
             }
         };
         written.later();
+    }
+
+    fn put_sections(&self, sections: Vec<(String, Option<Section>)>) -> Written {
+        let (annexes, others): (Vec<_>, _) =
+            sections.into_iter().partition(|(name, _section)| is_annex(name));
+        self.store.put_entries(Slot::ANNEXES, &annexes).later();
+        self.store.put_entries(Slot::TABLE, &others).later();
+        self.store.written()
+    }
+
+    /// Has the control plane learn the outcome of a write under its own number
+    fn await_write(&mut self, written: Written, number: u64) -> Written {
+        if self.unwritten.len() >= MAX_UNWRITTEN {
+            self.unwritten.pop_back();
+        }
+        let in_store = written.number();
+        self.unwritten.extend(in_store.map(|in_store| (in_store, number)));
+        written
     }
 
     /// Reports durable and failed writes to the control plane

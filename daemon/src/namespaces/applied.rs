@@ -331,6 +331,18 @@ fn count_repair(item: &Item, subject: &str, repairs: &Repairs) {
             format_args!("address {address} of {subject}"),
             "was removed",
         );
+    } else if let Item::RouterAddresses(_) = item {
+        repairs.done(
+            RepairKind::HostAddress,
+            "an address of the active router",
+            "was removed",
+        );
+    } else if let Item::Muted(port) = item {
+        repairs.done(
+            RepairKind::Port,
+            format_args!("the muted port {}", port.name),
+            "was set up",
+        );
     } else {
         repairs.done(
             RepairKind::PacketFilter,

@@ -1,15 +1,17 @@
 //! Writes, reads and removes each kind of [`Item`] in the kernel.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use anyhow::{Context as _, Result};
 use api::InterfaceRoute;
-use endpoints::wanted::{Device, Item, PolicyRules};
-use link::{Links, NetlinkError, Netns, Route, sysctl};
+use endpoints::wanted::{Device, Item, PolicyRules, RouteRules, RouterAddresses, Routing};
+use link::{Links, NetlinkError, Netns, PolicyRouting, Route, sysctl};
 use netfilter::fences;
 use netfilter::network_policy::outside;
 use netfilter::redirect::{self, Redirection};
-use netfilter::tables::GuestTables;
+use netfilter::router;
+use netfilter::tables::{GuestTables, Tables};
 use netlink::netfilter::OldConnections;
 
 use super::namespace::Namespace;
@@ -17,7 +19,7 @@ use super::namespace::Namespace;
 /// The namespace that has an item
 #[derive(Debug, Clone)]
 pub(crate) enum Site {
-    Host(Links),
+    Host(Links, Tables),
     Container(Namespace),
 }
 
@@ -26,6 +28,9 @@ pub(super) type Fingerprint = Option<u64>;
 
 /// The fingerprint of an item that can only be there or not
 const PRESENT: Fingerprint = Some(0);
+
+/// Seconds for which a router's addresses outlast a weaved without which the host forwards nothing
+const LEASE: u32 = 5;
 
 impl Site {
     /// Writes an item; `redirections` lead to the sockets of [`Item::NameServers`]
@@ -43,11 +48,16 @@ impl Site {
                 links.route_ipv6_multicast(index).await?;
             }
             Item::Routing(wanted) => {
-                let links = self.links().await?;
-                links
-                    .set_policy_routing(super::routing::for_kernel(wanted, &links).await?)
-                    .await?;
+                let (links, wanted) = self.policy_routing(wanted).await?;
+                links.set_policy_routing(wanted).await?;
             }
+            Item::RouteTable(rules) => self.set_route_table(rules).await?,
+            Item::RouterAddresses(wanted) => {
+                let (links, places) = self.places(wanted).await?;
+                let lease = wanted.lease.map(|_renewal| LEASE);
+                links.set_floating_addresses(&places, lease).await?;
+            }
+            Item::Muted(device) => drop(self.links().await?.ensure_down(&device.name).await?),
             Item::OwnArpOnly(device) => {
                 let (links, _index) = self.find(device).await?;
                 let written = links.write_sysctls(sysctl::one_of_several(&device.name)).await?;
@@ -55,7 +65,7 @@ impl Site {
             }
             // Its server holds its table, which nobody else can change.
             Item::NetworkNames(_) => {}
-            Item::Fences(_) | Item::Policies(_) | Item::NameServers(_) => {
+            Item::Fences(_) | Item::Policies(_) | Item::NameServers(_) | Item::Replies(_) => {
                 let write = |item: &Item, tables: GuestTables| {
                     tables.write()?;
                     let fingerprint = tables.fingerprint()?;
@@ -88,12 +98,22 @@ impl Site {
             // Nobody can change its table, but its server has to end with the container.
             Item::NetworkNames(_) => self.open().map(|_netns| PRESENT),
             Item::Routing(wanted) => {
-                let links = self.links().await?;
-                let is_intact =
-                    links.policy_routing().await? == super::routing::for_kernel(wanted, &links).await?;
+                let (links, wanted) = self.policy_routing(wanted).await?;
+                let is_intact = links.policy_routing().await? == wanted;
                 Ok(PRESENT.filter(|_present| is_intact))
             }
-            Item::Fences(_) | Item::Policies(_) | Item::NameServers(_) => {
+            // The owner of the host's tables restores it, and tells whether that has failed.
+            Item::RouteTable(rules) => self.set_route_table(rules).await.map(|()| PRESENT),
+            Item::RouterAddresses(wanted) => {
+                let (links, places) = self.places(wanted).await?;
+                let is_intact = links.floating_addresses().await? == places;
+                Ok(PRESENT.filter(|_present| is_intact))
+            }
+            Item::Muted(device) => {
+                let port = self.links().await?.link(&device.name).await?;
+                Ok(PRESENT.filter(|_present| port.is_none_or(|port| !port.up)))
+            }
+            Item::Fences(_) | Item::Policies(_) | Item::NameServers(_) | Item::Replies(_) => {
                 self.with_tables(item, redirections, |_item, tables| Ok(tables.fingerprint()?))
                     .await
             }
@@ -115,12 +135,23 @@ impl Site {
             Item::Routing(_) => {
                 self.links()
                     .await?
-                    .set_policy_routing(link::PolicyRouting::default())
+                    .set_policy_routing(PolicyRouting::default())
                     .await?
             }
-            // These do no harm, and end with their device.
-            Item::Ipv6Multicast(_) | Item::OwnArpOnly(_) => {}
-            Item::Fences(_) | Item::Policies(_) | Item::NameServers(_) | Item::NetworkNames(_) => {
+            Item::RouteTable(_) => self.set_route_table(&RouteRules::default()).await?,
+            Item::RouterAddresses(_) => {
+                self.links()
+                    .await?
+                    .set_floating_addresses(&BTreeSet::new(), None)
+                    .await?
+            }
+            // These do no harm, and end with their device; only a new attachment brings a muted port up.
+            Item::Ipv6Multicast(_) | Item::OwnArpOnly(_) | Item::Muted(_) => {}
+            Item::Fences(_)
+            | Item::Policies(_)
+            | Item::NameServers(_)
+            | Item::NetworkNames(_)
+            | Item::Replies(_) => {
                 self.with_tables(item, &[], |_item, tables| Ok(tables.remove()?))
                     .await?;
             }
@@ -130,14 +161,14 @@ impl Site {
 
     pub(super) fn open(&self) -> Result<Netns> {
         match self {
-            Self::Host(links) => Ok(links.netns().try_clone()?),
+            Self::Host(links, _tables) => Ok(links.netns().try_clone()?),
             Self::Container(namespace) => Ok(namespace.open()?),
         }
     }
 
     async fn links(&self) -> Result<Links> {
         match self {
-            Self::Host(links) => Ok(links.clone()),
+            Self::Host(links, _tables) => Ok(links.clone()),
             Self::Container(namespace) => Ok(Links::open_in(&namespace.open()?).await?),
         }
     }
@@ -149,6 +180,29 @@ impl Site {
             links,
             index.ok_or_else(|| NetlinkError::NoDevice(device.name.to_string()))?,
         ))
+    }
+
+    async fn policy_routing(&self, wanted: &Routing) -> Result<(Links, PolicyRouting)> {
+        let links = self.links().await?;
+        let wanted = super::routing::for_kernel(wanted, &links, matches!(self, Self::Host(..))).await?;
+        Ok((links, wanted))
+    }
+
+    /// Returns the addresses of a router whose device exists, each after the index of that
+    async fn places(&self, wanted: &RouterAddresses) -> Result<(Links, BTreeSet<(u32, IpAddr)>)> {
+        let links = self.links().await?;
+        let mut places = BTreeSet::new();
+        for (device, address) in &wanted.places {
+            places.extend(links.index(device).await?.map(|index| (index, *address)));
+        }
+        Ok((links, places))
+    }
+
+    async fn set_route_table(&self, rules: &RouteRules) -> Result<()> {
+        let Self::Host(_links, tables) = self else {
+            anyhow::bail!("only a host has this table");
+        };
+        Ok(router::apply(rules, tables).await?)
     }
 
     /// Runs a job for the tables of an item on a thread in the namespace
@@ -171,7 +225,11 @@ fn tables(item: &Item, redirections: &[Redirection]) -> GuestTables {
         Item::Policies(wanted) => outside::tables(&wanted.rules, &wanted.spared, wanted.audits),
         Item::NameServers(_) => redirect::tables(redirections),
         Item::NetworkNames(_) => redirect::left_before_docker(),
+        Item::Replies(rules) => router::replies::tables(rules),
         Item::Address(..)
+        | Item::RouteTable(_)
+        | Item::RouterAddresses(_)
+        | Item::Muted(_)
         | Item::Route(..)
         | Item::Ipv6Multicast(_)
         | Item::Routing(_)

@@ -16,18 +16,20 @@ mod routing;
 pub(crate) mod stale_connections;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use api::catalog::{self, Code};
 use dns_server::InsideServers;
 use endpoints::floating::Floating;
-use endpoints::wanted::{Item, Routing, View};
+use endpoints::wanted::{Item, RouteRules, RouterAddresses, Routing, View};
 use endpoints::{ClosedNetworks, Record, Records, Widening};
 use futures_util::{StreamExt as _, stream};
 use ipnetwork::IpNetwork;
 use link::{Links, NetnsId};
 use model::{IfName, Ipv6Prefix, Mac};
+use netfilter::tables::Tables;
 use policy::Rulebook;
 use service::repairs::Repairs;
 use tokio::sync::{Notify, watch};
@@ -65,6 +67,7 @@ pub(crate) struct Sources {
     /// The host's own device, and its MAC address
     pub(crate) device: IfName,
     pub(crate) mac: Mac,
+    pub(crate) tables: Tables,
 }
 
 #[derive(Debug)]
@@ -82,14 +85,22 @@ struct Inner {
 struct State {
     rulebook: Option<Arc<Rulebook>>,
     knows_policies: bool,
-    direct_routes: BTreeSet<String>,
-    host_networks: BTreeSet<IpNetwork>,
+    routes: RouteFacts,
     exposed: Vec<IpNetwork>,
     /// The namespaces that a runtime is still setting up, each with an item that cannot wait for its interfaces
     expected: BTreeMap<NetnsId, (Namespace, Item)>,
     /// Only namespaces with items have an entry
     applied: BTreeMap<NetnsId, Arc<tokio::sync::Mutex<Applied>>>,
     failures: BTreeMap<NetnsId, Vec<Failure>>,
+}
+
+/// The fields of [`View`] that follow from this host's own ways to advertised prefixes
+#[derive(Debug, Default)]
+pub(crate) struct RouteFacts {
+    pub(crate) direct_routes: BTreeSet<String>,
+    pub(crate) host_networks: BTreeSet<IpNetwork>,
+    pub(crate) free_sources: BTreeSet<IpAddr>,
+    pub(crate) renewal: u64,
 }
 
 /// An interface that is on its way into a namespace, until it is dropped
@@ -132,8 +143,10 @@ impl Namespaces {
         let state = self.state();
         view.rulebook.clone_from(&state.rulebook);
         view.exposed.clone_from(&state.exposed);
-        view.direct_routes.clone_from(&state.direct_routes);
-        view.host_networks.clone_from(&state.host_networks);
+        view.direct_routes.clone_from(&state.routes.direct_routes);
+        view.host_networks.clone_from(&state.routes.host_networks);
+        view.free_sources.clone_from(&state.routes.free_sources);
+        view.renewal = state.routes.renewal;
         view
     }
 
@@ -166,18 +179,30 @@ impl Namespaces {
         let mut earlier = View::default();
         earlier.exposed = exposed;
         earlier.prefix = prefix;
-        let applied = self.applied(self.host(), Site::Host(self.0.links.clone()));
+        let applied = self.applied(self.host(), self.host_site());
         applied.lock().await.adopt(earlier.host(&self.0.sources.device));
     }
 
-    /// Takes over the rules for advertised routes, which this run may no longer accept
+    /// Takes over all that an earlier run has left of advertised routes, which this run may no longer accept
     pub(crate) async fn adopt_routing(&self) {
-        for id in by_namespace(&self.records()).into_keys().chain([self.host()]) {
+        let addresses = self.0.links.floating_addresses().await.unwrap_or_default();
+        let has_table = netfilter::router::exists(&self.0.sources.tables);
+        if self.floating().routes.is_empty() && addresses.is_empty() && !has_table {
+            return;
+        }
+        self.state().routes.free_sources = addresses.into_iter().map(|(_device, address)| address).collect();
+        let mut of_host = vec![
+            Item::RouterAddresses(RouterAddresses::default()),
+            Item::Routing(Routing::default()),
+        ];
+        of_host.extend(has_table.then(|| Item::RouteTable(RouteRules::default())));
+        self.applied(self.host(), self.host_site())
+            .lock()
+            .await
+            .adopt(of_host);
+        for id in by_namespace(&self.records()).into_keys() {
             if let Some(site) = self.site_of(id) {
-                self.applied(id, site)
-                    .lock()
-                    .await
-                    .adopt([Item::Routing(Routing::default())]);
+                self.applied(id, site).lock().await.adopt(Item::of_routes());
             }
         }
     }
@@ -186,11 +211,8 @@ impl Namespaces {
         Arc::clone(&self.0.sources.floating.borrow())
     }
 
-    /// Sets [`View::direct_routes`] and [`View::host_networks`]
-    pub(crate) fn set_direct_ways(&self, routes: BTreeSet<String>, networks: BTreeSet<IpNetwork>) {
-        let mut state = self.state();
-        state.direct_routes = routes;
-        state.host_networks = networks;
+    pub(crate) fn set_route_facts(&self, facts: RouteFacts) {
+        self.state().routes = facts;
     }
 
     /// Enables [`Item::NameServers`]; call it before any task runs
@@ -324,14 +346,8 @@ impl Namespaces {
         let view = self.view();
         if id == self.host() {
             "this host".clone_into(&mut applied.subject);
-            let device = &self.0.sources.device;
-            let mut items = view.host(device);
-            items.extend(
-                view.routing_of_pods(device, self.records().iter())
-                    .map(Item::Routing),
-            );
             return Wanted {
-                items,
+                items: view.own_host(&self.0.sources.device, &self.records()),
                 keeps_policies,
             };
         }
@@ -380,9 +396,13 @@ impl Namespaces {
         );
     }
 
+    fn host_site(&self) -> Site {
+        Site::Host(self.0.links.clone(), self.0.sources.tables.clone())
+    }
+
     fn site_of(&self, id: NetnsId) -> Option<Site> {
         if id == self.host() {
-            return Some(Site::Host(self.0.links.clone()));
+            return Some(self.host_site());
         }
         let expected = self
             .state()
@@ -422,10 +442,8 @@ pub(crate) async fn clear(records: Vec<Record>) {
         .filter_map(|record| Namespace::at(record.netns?))
         .map(Site::Container)
     {
-        for item in Item::tables().into_iter().chain([
-            Item::Routing(Routing::default()),
-            Item::NetworkNames(PathBuf::new()),
-        ]) {
+        let items = Item::tables().into_iter().chain(Item::of_routes());
+        for item in items.chain([Item::NetworkNames(PathBuf::new())]) {
             if let Err(error) = site.remove(&item).await {
                 log::debug!("cannot remove {item} from a container: {error:#}");
             }

@@ -11,7 +11,8 @@ use link::{Links, PolicyRouting, PolicyRule, TableRoute, TableTarget};
 /// The table without a router; any other has the last four bytes of its next hop as its number
 const CLOSED_TABLE: u32 = 6783;
 
-pub(super) async fn for_kernel(wanted: &Routing, links: &Links) -> Result<PolicyRouting> {
+/// Only the host's rules are `is_protected`, since a container has no systemd-networkd as a rule
+pub(super) async fn for_kernel(wanted: &Routing, links: &Links, is_protected: bool) -> Result<PolicyRouting> {
     let mut kernel = PolicyRouting::default();
     let mut tables = BTreeMap::new();
     for (rule, target) in &wanted.rules {
@@ -34,6 +35,8 @@ pub(super) async fn for_kernel(wanted: &Routing, links: &Links) -> Result<Policy
             from: rule.from,
             to: rule.to,
             mark: (*target == RoutingTarget::MainIfMarked).then_some(PolicyRule::DIRECT_MARK),
+            spares_replies: wanted.spares_marked && *target != RoutingTarget::MainIfMarked,
+            is_protected,
             table,
             longer_than: if let RoutingTarget::LongerThan(length) = target {
                 Some(*length)
@@ -53,7 +56,14 @@ pub(super) async fn for_kernel(wanted: &Routing, links: &Links) -> Result<Policy
         }
     }
     for ((table, is_ipv4), target) in tables {
-        let mut add = |to, target| kernel.routes.insert(TableRoute { target, table, to });
+        let mut add = |to, target| {
+            kernel.routes.insert(TableRoute {
+                target,
+                table,
+                to,
+                is_protected,
+            })
+        };
         for exempt in wanted.exempt.iter().filter(|exempt| exempt.is_ipv4() == is_ipv4) {
             add(*exempt, TableTarget::Throw);
         }

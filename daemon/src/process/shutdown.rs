@@ -10,10 +10,37 @@ use tokio_util::sync::CancellationToken;
 pub(crate) enum Ending {
     /// A signal: another weaved probably follows, and continues with the state
     Signal,
+    /// `weavectl restart`: like a stop, but another weaved follows at once
+    Restart,
     /// `weavectl stop`: the next start is a fresh one; the kernel keeps forwarding
     Stop,
     /// `weavectl reset`: leave the network and remove everything
     Reset,
+}
+
+impl Ending {
+    /// Returns true unless it is known that no other weaved follows soon
+    pub(crate) async fn is_restart(self) -> bool {
+        match self {
+            Self::Restart => true,
+            Self::Stop | Self::Reset => false,
+            // systemd sends the same signal for a restart as for a stop or a shutdown.
+            Self::Signal => std::env::var_os("INVOCATION_ID").is_none() || !has_job_to_stop().await,
+        }
+    }
+}
+
+async fn has_job_to_stop() -> bool {
+    let mut command = tokio::process::Command::new("systemctl");
+    command
+        .args(["list-jobs", "--no-legend", "weaved.service"])
+        .kill_on_drop(true);
+    let Ok(Ok(output)) = tokio::time::timeout(std::time::Duration::from_secs(1), command.output()).await
+    else {
+        return false;
+    };
+    // The columns are the number of the job, its unit, its type and its state.
+    String::from_utf8_lossy(&output.stdout).split_whitespace().nth(2) == Some("stop")
 }
 
 /// Ends the process, and notifies the tasks that wait for the end
@@ -59,7 +86,8 @@ impl Shutdown {
     pub(crate) fn ending(&self) -> Ending {
         match self.ending.load(Ordering::SeqCst) {
             0 => Ending::Signal,
-            1 => Ending::Stop,
+            1 => Ending::Restart,
+            2 => Ending::Stop,
             _ => Ending::Reset,
         }
     }

@@ -8,8 +8,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use endpoints::floating::AdvertisedRoute;
-use endpoints::wanted::View;
-use netfilter::router::ServedRoute;
+use endpoints::wanted::{ServedRoute, View};
 use netlink::netfilter::Entries;
 
 use super::{CHECK_INTERVAL, LINGER};
@@ -91,7 +90,7 @@ impl Sweeps {
 impl Translations {
     fn of(view: &View, counts: impl Fn(&AdvertisedRoute) -> bool) -> Self {
         let routes = view.floating.routes.iter().filter(|route| counts(route));
-        Self(routes.filter_map(|route| super::served(route, view)).collect())
+        Self(routes.filter_map(|route| view.served(route)).collect())
     }
 
     fn serves(&self, route: &ServedRoute) -> bool {

@@ -1,36 +1,39 @@
 //! Advertised routes: this host as a router, and as the host of containers that use one.
 //!
-//! The reconciler's task calls [`Routers::follow`]. The rules of the containers are part of their wanted state.
+//! The reconciler's task calls [`Routers::follow`], which gives the wanted state its facts, and tells the control plane
+//! the outcome. The tables, addresses and rules are items of that state.
 
 mod connections;
-mod role;
+mod sources;
+#[cfg(test)]
+mod tests;
 mod uplinks;
 mod verdicts;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use api::{AddressSpec, ApiError, ListedRoute, RouteSpec, catalog};
+use api::{AddressSpec, ApiError, ListedRoute, RouteSpec};
 use control::RouterReport;
 use endpoints::floating::AdvertisedRoute;
-use endpoints::wanted::View;
-use ipnetwork::{IpNetwork, Ipv4Network};
+use endpoints::wanted::{Item, View};
+use futures_util::future::join_all;
 use link::Links;
-use netfilter::router::{PublishedPorts, RouteRules, ServedRoute};
-use netfilter::tables::Tables;
 use service::repairs::Repairs;
 use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
 
 use self::connections::Sweeps;
-use self::role::Role;
+use self::sources::Step;
+use self::uplinks::Uplinks;
+use self::verdicts::Problems;
 use crate::driver::control_client::ControlClient;
-use crate::namespaces::{Depth, Namespaces};
+use crate::namespaces::{Depth, Namespaces, RouteFacts};
 use crate::policies::Policies;
 
-/// Interval of the renewal of leases, and of the checks for changes that no event reports
+/// Interval of the renewal of leases, of the readings of counters, and of the checks for changes without an event
 const CHECK_INTERVAL: Duration = Duration::from_millis(1500);
 
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -42,65 +45,53 @@ const LINGER: Duration = Duration::from_millis(100);
 #[derive(Debug, Clone)]
 pub(crate) struct Routers {
     links: Links,
-    tables: Tables,
     control: ControlClient,
     namespaces: Namespaces,
     policies: Policies,
     repairs: Repairs,
-    applied: Arc<Mutex<Applied>>,
+    memory: Arc<Mutex<Memory>>,
 }
 
+/// All that one round leaves to the next
 #[derive(Debug, Default)]
-struct Applied {
-    /// There are no routes, and the kernel has nothing of earlier ones
-    is_idle: bool,
+struct Memory {
+    had_routes: bool,
     checked_at: Option<Instant>,
-    table: Option<RouteRules>,
+    checks: u64,
+    /// The ids of the routes for which this host was the active router
+    held: BTreeSet<String>,
+    /// The number of the last announcement of each address
+    announced: BTreeMap<IpAddr, u64>,
+    /// The egress addresses that were refused, each with the machines that had it
+    refused: BTreeMap<IpAddr, BTreeSet<model::Mac>>,
     sweeps: Sweeps,
     /// The latest request for a new next hop
     renewal: Option<JoinHandle<()>>,
     selections: Option<BTreeSet<(String, Ipv4Addr)>>,
-    role: Role,
+    problems: Problems,
     failure: Option<String>,
-    /// The times since which routes have been down
-    down_since: BTreeMap<String, Instant>,
-}
-
-impl Applied {
-    /// Leaves out the routes that are down only for the moment of a handover or of a start
-    fn retain_lasting(&mut self, problems: &mut Vec<api::CodedProblem>) {
-        let earlier = std::mem::take(&mut self.down_since);
-        problems.retain(|problem| {
-            if problem.code != catalog::ROUTE_DOWN.id {
-                return true;
-            }
-            let since = earlier
-                .get(&problem.subject)
-                .copied()
-                .unwrap_or_else(Instant::now);
-            self.down_since.insert(problem.subject.clone(), since);
-            since.elapsed() >= HANDOVER_TIMEOUT
-        });
-    }
 }
 
 impl Routers {
     pub(crate) fn new(
         links: Links,
-        tables: Tables,
         control: ControlClient,
         namespaces: Namespaces,
         policies: Policies,
         repairs: Repairs,
     ) -> Self {
+        let memory = Memory {
+            // An earlier run may have published selections and receipts.
+            had_routes: true,
+            ..Memory::default()
+        };
         Self {
             links,
-            tables,
             control,
             namespaces,
             policies,
             repairs,
-            applied: Arc::default(),
+            memory: Arc::new(memory.into()),
         }
     }
 
@@ -117,6 +108,14 @@ impl Routers {
         self.namespaces.sources().accepts_routes
     }
 
+    pub(crate) fn is_router(&self) -> bool {
+        self.namespaces
+            .floating()
+            .routes
+            .iter()
+            .any(|route| route.own.is_some())
+    }
+
     /// Returns the route that this host advertises with the same prefix and selector
     pub(crate) fn own_route(&self, spec: &RouteSpec) -> Option<AdvertisedRoute> {
         let is_it = |route: &&AdvertisedRoute| route.own.as_ref().is_some_and(|own| spec.replaces(&own.spec));
@@ -125,137 +124,153 @@ impl Routers {
 
     /// Brings the host into line with the routes; returns the time after which it should be called again
     pub(crate) async fn follow(&self) -> Option<Duration> {
-        let mut applied = self.applied.lock().await;
-        if applied.is_idle && self.namespaces.floating().routes.is_empty() {
+        let mut memory = self.memory.lock().await;
+        let view = self.namespaces.view();
+        let routes = &view.floating.routes;
+        if routes.is_empty() && !memory.had_routes {
             return None;
         }
-        let view = self.namespaces.view();
-        let is_check = applied
-            .checked_at
-            .is_none_or(|time| time.elapsed() >= CHECK_INTERVAL);
-        if is_check {
-            applied.checked_at = Some(Instant::now());
-        }
-        if view.floating.lacks_next_hop && applied.renewal.as_ref().is_none_or(JoinHandle::is_finished) {
+        if view.floating.lacks_next_hop && memory.renewal.as_ref().is_none_or(JoinHandle::is_finished) {
             // The address may have to come from another host, for which the reconciler must not wait.
-            applied.renewal = Some(tokio::spawn(renew_next_hop(self.control.clone())));
+            memory.renewal = Some(tokio::spawn(renew_next_hop(self.control.clone())));
         }
-        let outcome = self.apply(&mut applied, &view, is_check).await;
-        let mut problems = verdicts::problems(&self.namespaces.floating(), &self.namespaces.records());
-        let routes = &view.floating.routes;
-        if let Err(error) = &outcome
-            && !routes.is_empty()
-        {
-            problems
-                .push(catalog::ROUTE_DOWN.problem("routes", format!("weaved cannot apply them: {error:#}")));
-        }
-        applied.retain_lasting(&mut problems);
-        self.repairs.replace(
-            &[catalog::ROUTE_DOWN, catalog::ROUTE_UNUSED, catalog::ROUTER_FAULT],
-            &problems,
-        );
-        applied.is_idle = routes.is_empty() && outcome.is_ok();
-        applied.failure = outcome.err().map(|error| format!("{error:#}"));
+        let outcome = self.round(&mut memory, &view).await;
+        memory.had_routes = !routes.is_empty() || outcome.is_err();
+        memory.failure = outcome.err().map(|error| format!("{error:#}"));
+        let floating = self.namespaces.floating();
+        let lasting = memory
+            .problems
+            .lasting(&floating, &self.namespaces.records(), Instant::now());
+        self.repairs.replace(&verdicts::CODES, &lasting);
         routes
             .iter()
             .any(|route| route.own.is_some() || route.listed.accepted)
             .then_some(CHECK_INTERVAL)
     }
 
-    async fn apply(&self, applied: &mut Applied, view: &View, is_check: bool) -> anyhow::Result<()> {
+    async fn round(&self, memory: &mut Memory, view: &View) -> anyhow::Result<()> {
         let floating = &view.floating;
-        let uplinks = uplinks::Uplinks::read(
+        let is_check = memory
+            .checked_at
+            .is_none_or(|time| time.elapsed() >= CHECK_INTERVAL);
+        if is_check {
+            memory.checked_at = Some(Instant::now());
+            memory.checks += 1;
+        }
+        let uplinks = Uplinks::read(
             self,
             floating.routes.iter().map(|route| route.listed.prefix).collect(),
         )
         .await?;
-        self.namespaces.set_direct_ways(
-            uplinks.direct_routes(floating),
-            uplinks.covered_networks(floating, self.tables.device()),
-        );
-        let mut report = RouterReport::default();
-        let written = self.write_table(applied, &self.namespaces.view()).await;
-        report.serials = written.is_ok().then(|| floating.serials.clone());
-        for route in &floating.routes {
-            if let Some(own) = &route.own {
-                let floats = route.listed.source.is_some();
-                let fault = written
-                    .clone()
-                    .and_then(|()| uplinks.check(own, floats, view))
-                    .err();
-                report.faults.insert(route.id.clone(), fault);
-            }
-        }
-        // The kernel refuses a route to a next hop that this host still has.
-        let stepped_down = applied.role.step_down(self, view, &uplinks).await;
+        let mut report = uplinks.report(view);
+        let free_sources = free_sources(view, &uplinks, &memory.held, &mut report).await;
+        let held = floating.routes.iter().filter(|route| route.is_held);
+        memory.held = held.map(|route| route.id.clone()).collect();
+        self.namespaces.set_route_facts(RouteFacts {
+            direct_routes: uplinks.direct_routes(floating),
+            host_networks: uplinks.covered_networks(floating, &self.namespaces.sources().device),
+            free_sources,
+            renewal: memory.checks,
+        });
+
         // The routes of local pods change before conntrack is cleared, so that it does not learn the old way again.
-        self.namespaces
-            .converge(
-                self.namespaces.host(),
-                if is_check { Depth::Verify } else { Depth::Changes },
-            )
-            .await;
-        let (role, has_lost_route) = tokio::join!(
-            applied.role.serve(self, view, &uplinks, is_check),
-            applied.sweeps.follow(view)
-        );
+        let depth = if is_check { Depth::Verify } else { Depth::Changes };
+        let mut failures = self.namespaces.converge(self.namespaces.host(), depth).await;
+        failures.retain(|failure| matches!(failure.item, Item::RouteTable(_) | Item::RouterAddresses(_)));
+        if let Some(refused) = failures
+            .iter()
+            .find(|failure| matches!(failure.item, Item::RouteTable(_)))
+        {
+            report.serials = None;
+            report
+                .faults
+                .values_mut()
+                .for_each(|fault| *fault = Some(refused.problem.message.clone()));
+        }
+        let announcing = self.announce(&uplinks, &mut memory.announced);
+        let ((), has_lost_route) = tokio::join!(announcing, memory.sweeps.follow(view));
         if has_lost_route {
             // Policies drop a local container's segments that have no entry, and weaved may be about to stop.
             self.policies.orient_isolated().await;
         }
-        report.obstacles.clone_from(&applied.role.obstacles);
+
+        let served = floating
+            .routes
+            .iter()
+            .filter(|route| route.own.is_some())
+            .enumerate();
+        let read = |position| netfilter::router::traffic(&self.namespaces.sources().tables, position);
+        let active = served.filter(|(_position, route)| route.is_held);
+        let traffic = BTreeMap::from_iter(active.map(|(position, route)| (route.id.clone(), read(position))));
         self.control
-            .change(|plane, _now| plane.report_router(report))
+            .change(move |plane, now| {
+                plane
+                    .report_router(report)
+                    .and_then(|()| plane.judge_routes(&traffic, now))
+            })
             .await?;
         let selections = Some(floating.selections(&self.namespaces.records()));
-        if is_check || selections != applied.selections {
+        if is_check || selections != memory.selections {
             self.control
                 .select_for_routes(self.namespaces.sources().records.clone())
                 .await?;
-            applied.selections = selections;
+            memory.selections = selections;
         }
-        stepped_down.and(role)
+        failures
+            .first()
+            .map_or(Ok(()), |failure| anyhow::bail!("{}", failure.problem.message))
     }
 
-    async fn write_table(&self, applied: &mut Applied, view: &View) -> Result<(), String> {
-        let records = self.namespaces.records();
-        let published = |route: &AdvertisedRoute| PublishedPorts {
-            clients: route.listed.prefix,
-            are_pods: records.iter().any(|record| view.is_routed_by_host(record)),
-            containers: view.behind_host(route, records.iter()),
-        };
-        let routes = &view.floating.routes;
-        let accepted = routes.iter().filter(|route| route.listed.accepted);
-        let mut wanted = RouteRules {
-            served: routes.iter().filter_map(|route| served(route, view)).collect(),
-            published: accepted
-                .map(published)
-                .filter(|ports| ports.are_pods || !ports.containers.is_empty())
-                .collect(),
-            subnets: BTreeSet::new(),
-        };
-        if !wanted.published.is_empty() {
-            wanted.subnets.extend(view.with_derived(&view.floating.subnets));
+    /// Announces the addresses of the active router that are new in the kernel, or due again
+    async fn announce(&self, before: &Uplinks, announced: &mut BTreeMap<IpAddr, u64>) {
+        let view = self.namespaces.view();
+        announced.retain(|address, _number| before.has_floating(*address));
+        let mut due = Vec::new();
+        for route in &view.floating.routes {
+            let reserved = view.floating.reserved.get(&route.listed.next_hop);
+            // Before the first number of this run, the role is only the stored one, which may be stale.
+            let Some(number) = reserved
+                .map(|reserved| reserved.announcement)
+                .filter(|number| *number > 0)
+            else {
+                continue;
+            };
+            for (name, address) in view.addresses_for(route, &self.namespaces.sources().device) {
+                let mac = before.device(&name).and_then(|device| device.mac);
+                if let Some(mac) = mac.filter(|_mac| announced.insert(address, number) != Some(number)) {
+                    due.push(async move {
+                        link::announce(self.links.netns(), &name, mac, &[address.into()]).await
+                    });
+                }
+            }
         }
-        if applied.table.take().as_ref() != Some(&wanted) {
-            let written = netfilter::router::apply(&wanted, &self.tables).await;
-            written.map_err(|error| format!("nftables refuses its rules: {error}"))?;
+        // Closing a packet socket waits for a grace period of RCU, so they do not wait for each other.
+        let _repeated = join_all(due).await;
+    }
+
+    /// Prepares the end of weaved; before a restart, the router stays active, since a handover may end connections
+    pub(crate) async fn prepare_end(&self, is_restart: impl Future<Output = bool>) {
+        if !self.is_router() {
+            return;
         }
-        applied.table = Some(wanted);
-        Ok(())
+        if !is_restart.await {
+            return self.hand_over(None).await;
+        }
+        let _stopping = self.control.change(|plane, _now| plane.announce_restart()).await;
+    }
+
+    /// Gives the host's rules the form in which release 0.5.0 knows them as its own, since that may run next
+    pub(crate) async fn leave_rules(&self) {
+        if let Ok(found) = self.links.policy_routing().await
+            && !found.rules.is_empty()
+            && let Err(error) = self.links.set_policy_routing(found.protected(false)).await
+        {
+            log::warn!("cannot prepare the rules for advertised routes for an earlier release: {error}");
+        }
     }
 
     /// Lets other routers take over one route of this host, or all; without another router, this one goes on
     pub(crate) async fn hand_over(&self, spec: Option<RouteSpec>) {
-        if self
-            .namespaces
-            .floating()
-            .routes
-            .iter()
-            .all(|route| route.own.is_none())
-        {
-            return;
-        }
         let handover = async {
             self.control
                 .change(move |plane, _now| {
@@ -283,7 +298,7 @@ impl Routers {
         self.follow().await;
         self.follow().await;
         self.namespaces.converge_containers(&BTreeSet::new()).await;
-        self.applied.lock().await.failure.clone().map_or(Ok(()), Err)
+        self.memory.lock().await.failure.clone().map_or(Ok(()), Err)
     }
 }
 
@@ -298,33 +313,58 @@ async fn renew_next_hop(control: ControlClient) {
     }
 }
 
-/// Returns the rules of a route that this host advertises
-fn served(route: &AdvertisedRoute, view: &View) -> Option<ServedRoute> {
-    Some(ServedRoute {
-        spec: route.own.as_ref()?.spec.clone(),
-        floats: route.listed.source.is_some(),
-        clients: clients(route, view),
-    })
-}
-
-/// Returns the addresses of the containers that may use a route, in its IP version
-fn clients(route: &AdvertisedRoute, view: &View) -> BTreeSet<IpNetwork> {
-    let selected = route.selected.iter().copied().map(Ipv4Network::from).collect();
-    let all = view.with_derived(if route.listed.selector.is_empty() {
-        &view.floating.subnets
-    } else {
-        &selected
-    });
-    all.into_iter()
-        .filter(|client| client.is_ipv4() == route.listed.prefix.is_ipv4())
-        .collect()
+/// Returns the egress addresses that this host may have, and adds the others' obstacles to the report
+async fn free_sources(
+    view: &View,
+    uplinks: &Uplinks,
+    held_before: &BTreeSet<String>,
+    report: &mut RouterReport,
+) -> BTreeSet<IpAddr> {
+    let mut free = BTreeSet::new();
+    let mut probes = Vec::new();
+    // A router with a fault gives its address back, which other programs could take for the host's own.
+    let usable = view
+        .floating
+        .routes
+        .iter()
+        .filter(|route| report.faults.get(&route.id) == Some(&None));
+    for route in usable {
+        let device = route.own.as_ref().and_then(|own| uplinks.device(&own.device));
+        let Some((device, source)) = device.zip(route.listed.source) else {
+            continue;
+        };
+        match sources::step(
+            route,
+            uplinks.has_floating(source),
+            held_before.contains(&route.id),
+        ) {
+            Step::Take => drop(free.insert(source)),
+            Step::Probe => {
+                probes.push(async move { (&route.id, source, sources::probe(device, source).await) })
+            }
+            Step::Refrain if route.is_held => {
+                let message = format!("another machine has had the source {source}; see the other routers");
+                report.obstacles.insert(route.id.clone(), message);
+            }
+            Step::Refrain => {}
+        }
+    }
+    for (id, source, owners) in join_all(probes).await {
+        match owners.map(|owners| sources::rival(&owners, source, &view.floating)) {
+            Ok(None) => drop(free.insert(source)),
+            Ok(Some(rival)) => {
+                report.barred.extend(rival.is_foreign.then(|| id.clone()));
+                report.obstacles.insert(id.clone(), rival.message);
+            }
+            Err(failure) => drop(report.obstacles.insert(id.clone(), failure)),
+        }
+    }
+    free
 }
 
 /// Removes the addresses and rules of routes from a host that leaves the network
 pub(crate) async fn clear(links: &Links) -> anyhow::Result<()> {
-    for (index, address) in links.floating_addresses().await? {
-        links.remove_floating_address(index, address).await?;
-    }
+    links.set_floating_addresses(&BTreeSet::new(), None).await?;
     // A kernel without policy routing has none of these rules.
     if links.policy_routing().await.is_ok() {
         links.set_policy_routing(link::PolicyRouting::default()).await?;

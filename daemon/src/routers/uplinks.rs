@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use api::{ApiError, ErrorKind, RouteSpec, Router};
+use api::{AdvertiseRequest, ApiError, ErrorKind, Router};
+use control::RouterReport;
 use endpoints::floating::{AdvertisedRoute, Floating};
 use endpoints::wanted::View;
 use ipnetwork::IpNetwork;
@@ -14,10 +15,15 @@ use model::IfName;
 
 use super::Routers;
 
+/// The facts from which a router's decisions follow
 #[derive(Default)]
 pub(super) struct Uplinks {
     devices: Arc<Vec<LinkState>>,
     routes: Vec<RouteState>,
+    /// The addresses that the host has as a router, each after the index of its device
+    floating: BTreeSet<(u32, IpAddr)>,
+    forwards_ipv4: bool,
+    forwards_ipv6: bool,
 }
 
 impl Uplinks {
@@ -28,8 +34,14 @@ impl Uplinks {
         let mut uplinks = Self {
             devices: routers.links.devices().await?,
             routes: routers.links.routes_overlapping(&prefixes).await?,
+            floating: routers.links.floating_addresses().await?,
+            forwards_ipv4: sysctl::forwards_ipv4(),
+            forwards_ipv6: sysctl::ipv6_flag("forwarding") == Some(true),
         };
-        if let Some(own) = uplinks.device(routers.tables.device()).map(|own| own.index) {
+        if let Some(own) = uplinks
+            .device(&routers.namespaces.sources().device)
+            .map(|own| own.index)
+        {
             uplinks.routes.retain(|route| !route.devices.contains(&own));
         }
         Ok(uplinks)
@@ -37,6 +49,11 @@ impl Uplinks {
 
     pub(super) fn device(&self, name: &IfName) -> Option<&LinkState> {
         self.devices.iter().find(|device| device.name == *name)
+    }
+
+    /// Returns true if the host has an address as a router
+    pub(super) fn has_floating(&self, address: IpAddr) -> bool {
+        self.floating.iter().any(|(_device, own)| *own == address)
     }
 
     /// Returns the best route that covers a whole prefix, with its device
@@ -57,12 +74,8 @@ impl Uplinks {
     pub(super) fn direct_routes(&self, floating: &Floating) -> BTreeSet<String> {
         let is_direct = |route: &&AdvertisedRoute| {
             self.way_to(route.listed.prefix).is_some_and(|(way, device)| {
-                // A summary route of a VPN or a company says as little as a default route.
-                let is_specific = way.destination.prefix() == route.listed.prefix.prefix()
-                    || device
-                        .addresses
-                        .iter()
-                        .any(|own| own.contains(route.listed.prefix.ip()));
+                // A wider route of the host, even one to its own LAN, says as little as a default route.
+                let is_specific = way.destination.prefix() == route.listed.prefix.prefix();
                 device.running
                     && (is_specific && !way.is_default()
                         || route.own.as_ref().is_some_and(|own| own.device == device.name))
@@ -94,8 +107,24 @@ impl Uplinks {
             .collect()
     }
 
+    /// Returns the state of this host's routes, if the kernel takes their rules
+    pub(super) fn report(&self, view: &View) -> RouterReport {
+        let mut report = RouterReport {
+            serials: Some(view.floating.serials.clone()),
+            ..RouterReport::default()
+        };
+        for route in &view.floating.routes {
+            let Some(own) = &route.own else { continue };
+            let fault = self.check(own, route.listed.source.is_some(), view).err();
+            report.faults.insert(route.id.clone(), fault);
+            let mac = self.device(&own.device).and_then(|device| device.mac);
+            report.macs.extend(mac.map(|mac| (own.device.clone(), mac)));
+        }
+        report
+    }
+
     /// Checks that this host can serve a route
-    pub(super) fn check(&self, own: &Router, floats: bool, view: &View) -> Result<(), String> {
+    fn check(&self, own: &Router, floats: bool, view: &View) -> Result<(), String> {
         let prefix = own.spec.prefix;
         // The default route would otherwise stand in for a LAN that is down.
         if self.usable_device(prefix, view)?.name != own.device {
@@ -114,7 +143,7 @@ impl Uplinks {
         if view.exposed.is_empty() {
             return Err("it has no address on the network; advertise the prefix again".to_owned());
         }
-        if prefix.is_ipv6() && sysctl::ipv6_flag("forwarding") != Some(true) {
+        if prefix.is_ipv6() && !self.forwards_ipv6 {
             return Err("it does not forward IPv6; set net.ipv6.conf.all.forwarding=1".to_owned());
         }
         Ok(())
@@ -128,7 +157,7 @@ impl Uplinks {
             Some((_way, device)) if !device.running => {
                 Err(format!("{} has no carrier; connect it", device.name))
             }
-            Some(_) if prefix.is_ipv4() && !sysctl::forwards_ipv4() => {
+            Some(_) if prefix.is_ipv4() && !self.forwards_ipv4 => {
                 Err("it does not forward IPv4; set net.ipv4.ip_forward=1".to_owned())
             }
             Some(_) if prefix.is_ipv6() && view.prefix.is_none() => {
@@ -141,7 +170,8 @@ impl Uplinks {
 
 impl Routers {
     /// Returns the device of a new route, and true if its source has to move between the routers
-    pub(crate) async fn find_uplink(&self, spec: &RouteSpec) -> Result<(IfName, bool), ApiError> {
+    pub(crate) async fn find_uplink(&self, request: &AdvertiseRequest) -> Result<(IfName, bool), ApiError> {
+        let spec = &request.route;
         let internal = |error: NetlinkError| ApiError::new(ErrorKind::Internal, error.to_string());
         let uplinks = Uplinks::read(self, vec![spec.prefix]).await.map_err(internal)?;
         let device = uplinks.usable_device(spec.prefix, &self.namespaces.view());
@@ -166,17 +196,15 @@ impl Routers {
                 ),
             ));
         }
-        let floating = self.links.floating_addresses().await.map_err(internal)?;
-        let is_own = |source| {
-            uplinks
-                .devices
-                .iter()
-                .any(|device| has_address(device, source) && !floating.contains(&(device.index, source)))
+        let is_own = |source: &IpAddr| {
+            !uplinks.has_floating(*source)
+                && uplinks.devices.iter().any(|device| has_address(device, *source))
         };
-        Ok((
-            device.name.clone(),
-            spec.source.is_some_and(|source| !is_own(source)),
-        ))
+        let floating = spec.source.filter(|source| !is_own(source));
+        if let Some(source) = floating {
+            self.refuse_taken(device, source, request.managed).await?;
+        }
+        Ok((device.name.clone(), floating.is_some()))
     }
 }
 

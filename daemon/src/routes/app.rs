@@ -375,7 +375,7 @@ impl App {
             &status,
             (&connections, kernel_share),
             dns,
-            (&drops.unwrap_or_default(), &self.reporter.queue_drops().await),
+            (&drops.unwrap_or_default(), &self.reporter.device_drops().await),
             &self.latencies,
             dialect,
         );
@@ -384,6 +384,7 @@ impl App {
             metrics::register_supply(&mut registry, free_ratio, supply.own);
         }
         metrics::register_ipv6(&mut registry, &self.reporter.dual_stack.status().await?);
+        metrics::register_routes(&mut registry, &self.routers.list());
         metrics::register_blocked(&mut registry, &self.reporter.policies);
         Ok(registry)
     }

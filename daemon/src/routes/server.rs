@@ -91,6 +91,8 @@ fn router(app: App) -> Router {
         HEALTH => |app, ()| Ok(app.health()),
         OPENAPI => |_app, ()| Ok(api::openapi()),
         STOP => |app, ()| Ok(app.end(Ending::Stop)),
+        STOP_FOR_RESTART => |app, ()| Ok(app.end(Ending::Restart)),
+        DEVICE_DROPS => |app, ()| Ok(app.reporter.device_drops().await),
         RESET => |app, ()| Ok(app.end(Ending::Reset)),
 
         FULL_STATUS => |app, ()| app.status().await,

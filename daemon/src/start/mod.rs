@@ -145,6 +145,7 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
         widening: widening::load(&resources.store, pool.map(|pool| pool.default_subnet))?,
         device: options.datapath.clone(),
         mac: datapath.mac().await?,
+        tables: tables.clone(),
     };
     let namespaces = Namespaces::new(sources, resources.links.clone(), repairs.clone());
     let policy_gossip = watch::Sender::default();
@@ -245,10 +246,12 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
     plane.restore_policies(policy_records, now);
     containers.restore(&mut plane, now).await?;
     plane.accept_routes(options.accept_routes.clone());
-    floating.send_replace(plane.floating(now));
-    if !containers.namespaces.floating().routes.is_empty() {
-        containers.namespaces.adopt_routing().await;
+    plane.require_routes(args.require_route.clone());
+    if options.steering == OnOff::On {
+        plane.prune_multicast();
     }
+    floating.send_replace(plane.floating(now));
+    containers.namespaces.adopt_routing().await;
     if let Some((prefix, addresses)) = dual_stack.holders() {
         plane.set_ipv6(prefix, addresses);
     }
@@ -294,7 +297,6 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
     let app = App {
         routers: Routers::new(
             resources.links.clone(),
-            containers.tables.clone(),
             client.clone(),
             containers.namespaces.clone(),
             reporter.policies.clone(),
@@ -349,7 +351,7 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
     };
     Ok(Daemon {
         control,
-        steers: options.steering == OnOff::On,
+        steering: options.steering,
         app,
         server: resources.server,
         handover,
@@ -392,6 +394,6 @@ fn datapath_config(options: &WeavedOptions, resources: &Resources, config: &Cont
         returns_replies: options.kubernetes,
         has_ipv6: options.ipv6_prefix != Ipv6Choice::Off,
         awaits_policies: false,
-        steers: options.steering == OnOff::On,
+        steers: options.steering != OnOff::Off,
     }
 }

@@ -155,6 +155,7 @@ pub(super) fn persisted(
         known_networks: store.value(Slot::KNOWN_NETWORKS)?,
         table: store
             .map_entries(Slot::TABLE)
+            .chain(store.map_entries(Slot::ANNEXES))
             .map(|entry| entry.map(|(_name, section)| section))
             .collect::<Result<_, _>>()?,
         ipam,

@@ -36,7 +36,7 @@ const LAST_WRITE: Duration = Duration::from_secs(3);
 pub(crate) struct Daemon {
     pub(super) control: Control,
     pub(super) app: App,
-    pub(super) steers: bool,
+    pub(super) steering: options::OnOff,
     /// Server of the control socket
     pub(super) server: Server,
     pub(super) handover: Option<Offer>,
@@ -206,11 +206,15 @@ impl Daemon {
     fn steering(&self) -> Steering {
         let config = self.control.plane.config();
         Steering {
-            is_enabled: self.steers,
+            mode: self.steering,
             links: self.links.clone(),
             datapath: self.control.datapath.clone(),
             host_leg: self.containers.host_leg.clone(),
-            tables: BridgeTables::new(self.containers.tables.clone(), config.name, config.stop_grace),
+            tables: BridgeTables::new(
+                self.containers.tables.clone(),
+                config,
+                self.containers.repairs.clone(),
+            ),
             records: self.app.reporter.endpoints.clone(),
             prefix: self.app.reporter.dual_stack.subscribe(),
             hosts: self.control.hosts.subscribe(),
@@ -244,7 +248,7 @@ impl Running {
         drop(self.handover);
         let (sleeve, datapath, store) = (self.sleeve, self.datapath, self.store);
         store.put(Slot::ENDED_AT, &unix_ms()).later();
-        if ending == Ending::Stop {
+        if matches!(ending, Ending::Restart | Ending::Stop) {
             store.put(Slot::STOPPED, &true).later();
         }
         let stopped = tokio::task::spawn_blocking(move || {

@@ -40,7 +40,7 @@ use tokio::sync::watch;
 
 pub(crate) use self::agents::Agents;
 pub(crate) use self::docker_state::DockerStarts;
-pub(crate) use self::queue_drops::{QueueDrops, Totals};
+pub(crate) use self::queue_drops::QueueDrops;
 pub(crate) use self::runtime_lists::RuntimeLists;
 pub(crate) use self::starts::{Start, Starts, Step};
 use crate::addresses::dns_addresses::ListenAddresses;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use api::{CodedProblem, DropReason, catalog};
+use api::{CodedProblem, DeviceDrops, DropReason, catalog};
 use link::{HOST_END_PREFIX, LinkKind, LinkState};
 use netlink::DeviceCounter;
 
@@ -33,7 +33,7 @@ const OWN_QUEUES: [DropReason; 8] = [
 ];
 
 /// Drops by the labels `where` and `reason`
-pub(crate) type Totals = BTreeMap<(String, &'static str), u64>;
+pub(super) type Totals = BTreeMap<(String, &'static str), u64>;
 
 /// The drops since the first reading
 #[derive(Debug, Default)]
@@ -56,7 +56,7 @@ struct Reading {
 
 impl Reporter {
     /// Reads the counters of the kernel; after a failure, the totals are the last ones
-    pub(crate) async fn queue_drops(&self) -> Totals {
+    pub(super) async fn queue_drops(&self) -> Totals {
         // The lock keeps an older reading from following a newer one.
         let mut drops = self.queue_drops.lock().await;
         match self.read_counters().await {
@@ -64,6 +64,11 @@ impl Reporter {
             Err(error) => log::debug!("cannot read the drop counters: {error:#}"),
         }
         drops.totals.clone()
+    }
+
+    /// Returns these totals for the status and the metrics
+    pub(crate) async fn device_drops(&self) -> Vec<DeviceDrops> {
+        listed(self.queue_drops().await)
     }
 
     /// Returns a warning for each series that is a fault on a path of containers
@@ -182,7 +187,7 @@ impl QueueDrops {
 #[cfg(test)]
 impl QueueDrops {
     /// Returns each series of a host with these devices
-    pub(crate) fn all_series(devices: &[&str]) -> Totals {
+    pub(crate) fn all_series(devices: &[&str]) -> Vec<DeviceDrops> {
         use DeviceCounter::{Queue, RxDropped, RxMissed, TxDropped};
         let mut totals = Totals::from([((KERNEL.to_owned(), BACKLOG), 0)]);
         for &place in devices.iter().chain(&[CONTAINERS, TUNNELS]) {
@@ -190,7 +195,7 @@ impl QueueDrops {
                 totals.insert((place.to_owned(), reason_of(counter)), 0);
             }
         }
-        totals
+        listed(totals)
     }
 }
 
@@ -212,6 +217,14 @@ impl DropTrends {
         });
         totals
     }
+}
+
+fn listed(totals: Totals) -> Vec<DeviceDrops> {
+    let listed = |((place, reason), packets): ((String, &str), u64)| {
+        let is_harmless = remedy(&place, reason).is_none();
+        DeviceDrops::new(place, reason.to_owned(), packets, is_harmless)
+    };
+    totals.into_iter().map(listed).collect()
 }
 
 fn has_address(device: &LinkState) -> bool {

@@ -4,10 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use api::catalog;
+use control::ControlConfig;
 use model::{IfName, PeerName};
 use netfilter::steering::BridgeSteering;
 use netfilter::tables::{TableError, Tables};
 use overlay::steering::{HostDirectory, PortDirectory};
+use service::repairs::Repairs;
 
 /// Interval in which the lease of the table for requests is renewed, and refused tables are tried again
 const RENEWAL: Duration = Duration::from_secs(120);
@@ -26,10 +29,13 @@ pub(super) struct Directories {
     pub(super) hosts: Arc<HostDirectory>,
     pub(super) ports: PortDirectory<IfName>,
     pub(super) tunnels: BTreeMap<PeerName, IfName>,
+    /// Multicast goes only to members
+    pub(super) prunes: bool,
 }
 
 pub(crate) struct BridgeTables {
     tables: Tables,
+    repairs: Repairs,
     name: PeerName,
     lease: Duration,
     started: Instant,
@@ -50,11 +56,12 @@ struct Gathering {
 
 impl BridgeTables {
     /// Returns a writer whose table outlasts a stopped weaved for as long as its neighbors hold it
-    pub(crate) fn new(tables: Tables, name: PeerName, stop_grace: Duration) -> Self {
+    pub(crate) fn new(tables: Tables, config: &ControlConfig, repairs: Repairs) -> Self {
         Self {
             tables,
-            name,
-            lease: stop_grace + 2 * RENEWAL,
+            repairs,
+            name: config.name,
+            lease: config.stop_grace + 2 * RENEWAL,
             started: Instant::now(),
             requests_refused: None,
             groups_refused: None,
@@ -63,7 +70,7 @@ impl BridgeTables {
         }
     }
 
-    /// Returns true if the bridge takes steered requests; it has to be called at least once a minute
+    /// Returns true if the bridge takes steered requests
     pub(super) async fn update(&mut self, present: Directories) -> bool {
         let renewal = self.started.elapsed().as_secs() / RENEWAL.as_secs();
         let now = Instant::now();
@@ -84,10 +91,15 @@ impl BridgeTables {
         self.requests_refused != Some(renewal)
     }
 
-    /// Waits until [`Self::update`] has gathered changes to write
+    /// Waits until [`Self::update`] has gathered changes to write, or a lease to renew
     pub(super) async fn due(&self) {
-        match &self.gathering {
-            Some(gathering) => tokio::time::sleep_until(gathering.due.into()).await,
+        let renewal = self
+            .written
+            .as_ref()
+            .and_then(|(last, _written)| u32::try_from(last + 1).ok());
+        let renewal = renewal.map(|next| self.started + RENEWAL * next);
+        match self.gathering.as_ref().map(|gathering| gathering.due).or(renewal) {
+            Some(due) => tokio::time::sleep_until(due.into()).await,
             None => std::future::pending().await,
         }
     }
@@ -98,6 +110,7 @@ impl BridgeTables {
             hosts,
             ports,
             tunnels,
+            prunes,
         }: &Directories,
         renewal: u64,
     ) {
@@ -109,18 +122,29 @@ impl BridgeTables {
             lease: self.lease,
             renewal,
         };
-        if self.groups_refused != Some(renewal)
-            && let Err(error) = self.tables.steer_groups(Some(&steering)).await
-        {
-            log_refusal("multicast", &error, self.groups_refused.replace(renewal));
-            let _repeated_by_its_owner = self.tables.steer_groups(None).await;
+        if *prunes && self.groups_refused != Some(renewal) {
+            let written = self.tables.steer_groups(Some(&steering)).await;
+            if self.is_refused("multicast", written) {
+                self.groups_refused = Some(renewal);
+                let _repeated_by_its_owner = self.tables.steer_groups(None).await;
+            }
         }
-        if self.requests_refused != Some(renewal)
-            && let Err(error) = self.tables.steer_requests(Some(&steering)).await
-        {
-            log_refusal("ARP requests", &error, self.requests_refused.replace(renewal));
-            self.remove().await;
+        if self.requests_refused != Some(renewal) {
+            let written = self.tables.steer_requests(Some(&steering)).await;
+            if self.is_refused("ARP requests", written) {
+                self.requests_refused = Some(renewal);
+                self.remove().await;
+            }
         }
+    }
+
+    /// Reports the outcome of a write; returns true if it has failed
+    fn is_refused(&self, frames: &str, written: Result<(), TableError>) -> bool {
+        let message = written.as_ref().err().map(|error| {
+            format!("the bridge floods them to all ports: {error}; steering needs Linux 5.13 with nftables for bridges")
+        });
+        self.repairs.report(catalog::STEERING, frames, message);
+        written.is_err()
     }
 
     /// Removes the table for requests, which may be that of an earlier run
@@ -147,13 +171,5 @@ impl Directories {
         self.hosts == present.hosts
             && self.tunnels == present.tunnels
             && !self.ports.misleads(&present.ports, &present.hosts)
-    }
-}
-
-fn log_refusal(frames: &str, error: &TableError, earlier: Option<u64>) {
-    if earlier.is_none() {
-        log::info!(
-            "the bridge floods {frames} to all ports: {error}; steering needs Linux 5.13 with nftables for bridges"
-        );
     }
 }

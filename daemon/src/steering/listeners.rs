@@ -25,6 +25,9 @@ const PORTS_AT_ONCE: usize = 8;
 /// Pause after a report; the list makes up for those that the socket drops meanwhile
 const REPORT_PAUSE: Duration = Duration::from_millis(2);
 
+/// Time for which the ports of an earlier run get all multicast, while they answer the query for their groups
+const ANSWER_TIME: Duration = Duration::from_secs(2);
+
 /// Length up to which a report is read
 const MAX_REPORT: usize = 1536;
 
@@ -39,6 +42,8 @@ pub(super) struct PortListeners {
     links: Links,
     /// The host's own device
     device: IfName,
+    /// Groups matter, and not only whether a port wants all of them
+    prunes: bool,
     ports: BTreeMap<IfName, Port>,
     reports: mpsc::Receiver<(IfName, Vec<u8>)>,
     sender: mpsc::Sender<(IfName, Vec<u8>)>,
@@ -60,16 +65,19 @@ struct Port {
     reader: Option<AbortHandle>,
     read_at: Instant,
     read_due: Option<Instant>,
+    /// End of the wait for the answers to a query
+    asked_until: Option<Instant>,
 }
 
 impl PortListeners {
-    pub(super) async fn open(links: Links, device: IfName) -> Self {
+    pub(super) async fn open(links: Links, device: IfName, prunes: bool) -> Self {
         let (sender, reports) = mpsc::channel(256);
         // The task that repairs containers reports the same failure.
         let settings = links.watch_multicast_of_others().await.ok();
         Self {
             links,
             device,
+            prunes,
             ports: BTreeMap::new(),
             reports,
             sender,
@@ -125,8 +133,19 @@ impl PortListeners {
                 readings += 1;
                 self.read(&mut port, device, record, is_first).await;
             }
-            let is_opaque =
-                port.reader.is_none() || record.is_some_and(|record| !record.handed_over.is_empty());
+            // No list has the groups of a network stack in user space, whose reports the earlier run has got.
+            if is_first
+                && self.prunes
+                && record.is_some()
+                && let Some(mac) = device.mac
+            {
+                let _port_is_down = link::query_groups(self.links.netns(), &device.name, mac).await;
+                port.asked_until = Some(Instant::now() + ANSWER_TIME);
+            }
+            port.asked_until.take_if(|until| *until <= now);
+            let is_opaque = port.asked_until.is_some()
+                || port.reader.is_none()
+                || record.is_some_and(|record| !record.handed_over.is_empty());
             listeners.add(
                 device.name.clone(),
                 port.memberships
@@ -158,7 +177,7 @@ impl PortListeners {
             let due = self
                 .ports
                 .values()
-                .filter_map(|port| port.read_due)
+                .flat_map(|port| port.read_due.into_iter().chain(port.asked_until))
                 .fold(latest, Instant::min);
             tokio::select! {
                 () = tokio::time::sleep_until(self.delayed_until.unwrap_or(due)) => return,
@@ -224,6 +243,7 @@ impl PortListeners {
                 .map(|socket| tokio::spawn(pass_reports(socket, name, self.sender.clone())).abort_handle()),
             read_at: now,
             read_due: None,
+            asked_until: None,
         }
     }
 

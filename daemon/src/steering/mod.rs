@@ -13,7 +13,8 @@ use dataplane::{Change, Datapath};
 use endpoints::Records;
 use link::Links;
 use model::{IfName, Ipv6Prefix, Mac, PeerName};
-use overlay::steering::{HostDirectory, PortDirectory};
+use options::OnOff;
+use overlay::steering::{HostDirectory, Listeners, PortDirectory};
 use tokio::sync::{mpsc, watch};
 
 pub(crate) use self::bridge::BridgeTables;
@@ -27,7 +28,7 @@ const OFFER_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The sources of the directories, and their readers
 pub(crate) struct Steering {
-    pub(crate) is_enabled: bool,
+    pub(crate) mode: OnOff,
     pub(crate) links: Links,
     pub(crate) datapath: Datapath,
     pub(crate) host_leg: HostLeg,
@@ -42,10 +43,10 @@ pub(crate) struct Steering {
 impl Steering {
     /// Follows all changes, until the control task ends
     pub(crate) async fn run(self) {
-        if !self.is_enabled || !self.datapath.capabilities().passes_netfilter {
+        if self.mode == OnOff::Off || !self.datapath.capabilities().passes_netfilter {
             self.tables.remove().await;
         }
-        if !self.is_enabled {
+        if self.mode == OnOff::Off {
             return;
         }
         let (offers, mut offered) = watch::channel(None);
@@ -70,19 +71,28 @@ impl Steering {
     async fn follow(mut self, offers: watch::Sender<Option<SteeringOffer>>) {
         let has_tables = self.datapath.capabilities().passes_netfilter;
         let mut exposures = self.host_leg.subscribe();
-        let mut listeners = PortListeners::open(self.links.clone(), self.host_leg.device().clone()).await;
+        let prunes = self.mode == OnOff::On;
+        // Without pruning, only flows need to know which ports lead to a bridge.
+        let mut listeners = None;
+        if prunes || !has_tables {
+            listeners =
+                Some(PortListeners::open(self.links.clone(), self.host_leg.device().clone(), prunes).await);
+        }
         loop {
             let records = Arc::clone(&self.records.borrow_and_update());
             let prefix = *self.prefix.borrow_and_update();
             let mut ports = PortDirectory {
-                listeners: listeners.update(&records, self.datapath.master()).await,
+                listeners: match &mut listeners {
+                    Some(listeners) => listeners.update(&records, self.datapath.master()).await,
+                    None => Listeners::default(),
+                },
                 holders: self.holders(&records).await,
                 prefix,
             };
             let hosts = Arc::clone(&self.hosts.borrow_and_update());
             let mut offer = SteeringOffer {
                 takes_requests: true,
-                groups: ports.listeners.groups(),
+                groups: ports.listeners.groups().filter(|_groups| prunes),
                 moved_macs: hosts.in_other_blocks(records.iter().map(|record| record.mac)),
             };
             drop(records);
@@ -99,6 +109,7 @@ impl Steering {
                         hosts,
                         ports,
                         tunnels,
+                        prunes,
                     })
                     .await;
             } else {
@@ -107,11 +118,14 @@ impl Steering {
                 ports
                     .holders
                     .retain(|_address, (port, _mac)| ports.listeners.selective().contains(port));
+                if !prunes {
+                    ports.listeners = Listeners::default();
+                }
                 self.datapath.apply(Change::Ports(ports));
             }
             offers.send_if_modified(|last| last.replace(offer) != *last);
             tokio::select! {
-                () = listeners.changed() => {}
+                Some(()) = async { listeners.as_mut()?.changed().await.into() } => {}
                 () = self.tables.due() => {}
                 Ok(()) = self.records.changed() => {}
                 Ok(()) = self.prefix.changed() => {}

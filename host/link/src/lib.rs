@@ -74,7 +74,7 @@ pub use events::changes::LinkChanges;
 pub use events::ingress_filters::FilterWatch;
 pub use events::namespaces::{NamespaceChange, NamespacesWatch};
 pub use events::watch::{LinkEvent, Watch};
-pub use frames::announce::{AnnounceError, announce};
+pub use frames::announce::{AnnounceError, announce, query_groups};
 pub use frames::loop_port::LoopPort;
 pub use frames::packet::{
     FrameReader, MarkReader, MarkedFrame, OffloadSocket, OversizeSocket, PacketSocket, TunnelReader,

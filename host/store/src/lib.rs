@@ -289,6 +289,7 @@ impl Store {
             Slot::CLUSTER,
             Slot::LABELS,
             Slot::TABLE,
+            Slot::ANNEXES,
         ];
         let key = match name.strip_prefix("ipam ") {
             Some(part) => Key::Part(part.to_owned()),

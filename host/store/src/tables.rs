@@ -84,6 +84,8 @@ impl Slot {
     pub const KNOWN_NETWORKS: Self = Self("known-networks");
     /// Map of `Section`: the replicated table, also the topics of later versions
     pub const TABLE: Self = Self("table");
+    /// Map of `Section`: its annexes, which would leave release 0.5.0 no room for its own entries
+    pub const ANNEXES: Self = Self("annexes");
     /// `Vec<(ContainerId, IpAddr)>`: addresses that `detach` has removed, and that Docker still lists
     pub const DETACHED: Self = Self("detached");
     /// `Ipv6Prefix`: the last prefix of the containers' IPv6 addresses

@@ -33,6 +33,10 @@ cni:
   # With false, the pods install only the plugin, and the list of plugins is yours to write.
   writeConfig: true
 
+# Routes to other networks, and egress addresses. The Nodes with the labels of nodeSelector are the routers:
+#   - {prefix: 192.168.50.0/24, source: 192.168.50.100, selector: {app: billing}, nodeSelector: {role: router}}
+routes: []
+
 # Further variables, such as WEAVE_MTU: "1376"
 env: {}
 

@@ -43,6 +43,11 @@ const NEEDED_FOR_TESTS: &[Needed] = &[
     ("iptables-legacy", "iptables", "blocks traffic between hosts"),
     ("conntrack", "conntrack", "lists and deletes tracked connections"),
     ("ipset", "ipset", "changes a firewall without an event"),
+    (
+        "keepalived",
+        "keepalived",
+        "moves a floating address between containers",
+    ),
     ("dig", "bind9-dnsutils", "sends DNS queries"),
     ("dnsmasq", "dnsmasq-base", "serves external names"),
     ("tcpdump", "tcpdump", "captures packets"),

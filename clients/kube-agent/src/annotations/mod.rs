@@ -8,7 +8,7 @@ mod routes;
 use kube::api::ObjectMeta;
 
 pub(crate) use self::collector::Collector;
-pub(crate) use self::routes::follow_routes;
+pub(crate) use self::routes::{ClusterRoute, follow_routes};
 
 /// Of a pod: its fixed address
 const IP_ADDRESS: &str = "weave.works/ip-address";

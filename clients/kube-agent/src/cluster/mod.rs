@@ -117,7 +117,7 @@ impl Cluster<'_> {
         };
         let is_leader = leader(&nodes, ipam) == Some(&entry.node);
         let recorded = self.record(&nodes, is_leader).await;
-        annotations::follow_routes(agent, entry.peer, own.routes.as_deref()).await;
+        annotations::follow_routes(agent, entry.peer, own).await;
         let reclaimed = match is_leader {
             true => self
                 .reclaim(&nodes, ipam)

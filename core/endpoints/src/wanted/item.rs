@@ -34,6 +34,14 @@ pub enum Item {
     Routing(super::Routing),
     /// The server in front of Docker's resolver, in the namespace that has this path in Docker
     NetworkNames(PathBuf),
+    /// The rules that keep a container's replies to outside clients away from advertised routes
+    Replies(super::ReplyRules),
+    /// The host's table for advertised routes
+    RouteTable(super::RouteRules),
+    /// The next hops and egress addresses of an active router
+    RouterAddresses(super::RouterAddresses),
+    /// The port of a container that has lost its reserved address is down
+    Muted(Device),
 }
 
 /// A device in a namespace
@@ -88,6 +96,14 @@ impl Item {
         ]
     }
 
+    /// Like [`Self::tables`], for the items of a container that uses advertised routes
+    pub fn of_routes() -> [Self; 2] {
+        [
+            Self::Replies(super::ReplyRules::default()),
+            Self::Routing(super::Routing::default()),
+        ]
+    }
+
     /// Returns true if writing this item leaves nothing of the other one to remove
     pub fn replaces(&self, other: &Self) -> bool {
         match self {
@@ -95,24 +111,32 @@ impl Item {
             | Self::Policies(_)
             | Self::NameServers(_)
             | Self::Routing(_)
-            | Self::NetworkNames(_) => discriminant(self) == discriminant(other),
-            Self::Address(..) | Self::Route(..) | Self::Ipv6Multicast(_) | Self::OwnArpOnly(_) => {
-                self == other
-            }
+            | Self::NetworkNames(_)
+            | Self::Replies(_)
+            | Self::RouteTable(_)
+            | Self::RouterAddresses(_) => discriminant(self) == discriminant(other),
+            Self::Address(..)
+            | Self::Route(..)
+            | Self::Ipv6Multicast(_)
+            | Self::OwnArpOnly(_)
+            | Self::Muted(_) => self == other,
         }
     }
 
     /// Returns true if weaved undoes changes of it; any other item is written once for each device
     pub fn is_repaired(&self) -> bool {
         let change = match self {
-            Self::Address(..) => Change::AddressRemoved,
+            Self::Address(..) | Self::RouterAddresses(_) => Change::AddressRemoved,
             Self::Route(..) | Self::Ipv6Multicast(_) => Change::RouteDeleted,
             Self::OwnArpOnly(_) => Change::Sysctl,
             Self::Fences(_)
             | Self::Policies(_)
             | Self::NameServers(_)
             | Self::Routing(_)
-            | Self::NetworkNames(_) => Change::Rules,
+            | Self::NetworkNames(_)
+            | Self::Replies(_)
+            | Self::RouteTable(_)
+            | Self::Muted(_) => Change::Rules,
         };
         !owner::stays(change, Usage::default())
     }
@@ -120,11 +144,16 @@ impl Item {
     /// Returns the code of the problem if it cannot be written
     pub const fn problem(&self) -> &'static Code {
         match self {
-            Self::Address(..) | Self::Route(..) | Self::Ipv6Multicast(_) | Self::OwnArpOnly(_) => {
-                catalog::INTERFACE_SETTING
-            }
+            Self::Address(..)
+            | Self::Route(..)
+            | Self::Ipv6Multicast(_)
+            | Self::OwnArpOnly(_)
+            | Self::Routing(_)
+            | Self::Replies(_)
+            | Self::RouteTable(_)
+            | Self::RouterAddresses(_)
+            | Self::Muted(_) => catalog::INTERFACE_SETTING,
             Self::Fences(_) => catalog::NETWORK_RULES,
-            Self::Routing(_) => catalog::INTERFACE_SETTING,
             Self::Policies(_) => catalog::POLICY_IN_CONTAINER,
             Self::NameServers(_) | Self::NetworkNames(_) => catalog::DNS_IN_CONTAINER,
         }
@@ -139,6 +168,10 @@ impl std::fmt::Display for Item {
             Self::Ipv6Multicast(_device) => f.write_str("the route for IPv6 multicast"),
             Self::OwnArpOnly(device) => write!(f, "the ARP settings of {}", device.name),
             Self::Routing(_) => f.write_str("the rules for advertised routes"),
+            Self::Replies(_) => f.write_str("the rules for replies to its published ports"),
+            Self::RouteTable(_) => f.write_str("the nftables table for advertised routes"),
+            Self::RouterAddresses(_) => f.write_str("the addresses of the active router"),
+            Self::Muted(device) => write!(f, "the muting of {}", device.name),
             Self::Fences(_) => f.write_str("the rules that keep other networks out"),
             Self::Policies(_) => f.write_str("the rules of policies for its other interfaces"),
             Self::NameServers(_) => f.write_str("the rules that lead to its name server"),

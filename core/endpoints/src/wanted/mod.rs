@@ -3,13 +3,15 @@
 //! ```text
 //!                   ┌─► View::interface ──► the record that the veth pair has to match
 //!  records, View ───┼─► View::container ──► the items of a container
-//!                   └─► View::host ───────► the items of the host's own device
+//!                   └─► View::own_host ───► the items of the host
 //! ```
 
 mod item;
+mod router;
 mod routing;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use api::{InterfaceRoute, ipv4_addresses};
@@ -18,8 +20,9 @@ use model::{IfName, Ipv6Prefix, Mac};
 use policy::Rulebook;
 
 pub use self::item::{Device, Fences, Item, NameServer, PolicyRules};
-pub use self::routing::{Routing, RoutingRule, RoutingTarget};
-use crate::{ClosedNetworks, Record, Widening};
+pub use self::router::{PublishedPorts, RouteRules, RouterAddresses, ServedRoute};
+pub use self::routing::{ReplyRules, Routing, RoutingRule, RoutingTarget};
+use crate::{ClosedNetworks, Record, Records, Widening};
 
 /// All that the wanted state depends on, beside the records
 #[derive(Debug, Clone, Default)]
@@ -45,6 +48,10 @@ pub struct View {
     pub direct_routes: BTreeSet<String>,
     /// The addresses of this host's other devices that a route covers, each with the length of its subnet
     pub host_networks: BTreeSet<IpNetwork>,
+    /// The egress addresses that this host can serve, and that no other machine has
+    pub free_sources: BTreeSet<IpAddr>,
+    /// Changes whenever the lease of a router's addresses has to begin anew
+    pub renewal: u64,
 }
 
 impl View {
@@ -85,7 +92,10 @@ impl View {
         items.extend(self.policy_rules(interfaces).map(Item::Policies));
         items.extend(self.name_servers(interfaces).map(Item::NameServers));
         items.extend(interfaces.iter().find_map(|record| self.network_names(record)));
-        items.extend(self.routing(interfaces).map(Item::Routing));
+        if let Some(routing) = self.routing(interfaces) {
+            items.extend(self.reply_rules(&routing, interfaces).map(Item::Replies));
+            items.push(Item::Routing(routing));
+        }
         items
     }
 
@@ -95,7 +105,25 @@ impl View {
         Some(Item::NetworkNames(sandbox))
     }
 
-    /// Returns the items of the host, whose device on the network has this name
+    /// Returns all items of the host, whose device on the network has this name
+    pub fn own_host(&self, name: &IfName, records: &Records) -> Vec<Item> {
+        let muted = records.iter().filter(|record| record.is_muted);
+        let mut items = Vec::from_iter(muted.map(|record| {
+            Item::Muted(Device {
+                name: record.host_if.clone(),
+                ..Device::of(record)
+            })
+        }));
+        items.extend(self.host(name));
+        // The rules come before the next hop, which draws packets to them.
+        items.extend(self.route_rules(records).map(Item::RouteTable));
+        // The kernel refuses a route to a next hop that this host still has.
+        items.extend(self.router_addresses(name).map(Item::RouterAddresses));
+        items.extend(self.routing_of_pods(name, records.iter()).map(Item::Routing));
+        items
+    }
+
+    /// Returns the addresses and routes of the host's device on the network, which has this name
     pub fn host(&self, name: &IfName) -> Vec<Item> {
         let device = || Device {
             name: name.clone(),

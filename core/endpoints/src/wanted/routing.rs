@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
 use ipnetwork::{IpNetwork, Ipv4Network};
+use model::{IfName, Mac};
 
 use super::{Device, View};
 use crate::Record;
@@ -16,7 +17,7 @@ const BEFORE_MAIN: u32 = 31_000;
 const AFTER_MAIN: u32 = 33_000;
 
 /// The first rank of routes without a selector
-const FOR_ALL: u32 = 200;
+const FOR_ALL: u32 = 300;
 
 /// See [`Item::Routing`](super::Item::Routing)
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -25,6 +26,21 @@ pub struct Routing {
     pub rules: BTreeMap<RoutingRule, RoutingTarget>,
     /// The destinations that pass each rule with a target other than the main table
     pub exempt: BTreeSet<IpNetwork>,
+    /// Replies to outside clients have a mark, and pass all rules
+    pub spares_marked: bool,
+}
+
+/// See [`Item::Replies`](super::Item::Replies)
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ReplyRules {
+    /// The prefixes of the container's routes
+    pub clients: BTreeSet<IpNetwork>,
+    /// The sources that these routes give to a socket without one
+    pub sources: BTreeSet<IpAddr>,
+    /// Its devices on the network
+    pub devices: Vec<IfName>,
+    /// MAC address of the host, if that is the container's gateway on the network
+    pub gateway: Option<Mac>,
 }
 
 /// A rule of policy routing
@@ -43,7 +59,7 @@ pub struct RoutingRule {
 pub enum RoutingTarget {
     /// The main table
     Main,
-    /// The main table, for the replies of published ports, which the host marks
+    /// The main table, for marked packets; [`Routing::spares_marked`] has taken its place
     MainIfMarked,
     /// The routes of the main table with a longer prefix than this
     LongerThan(u8),
@@ -79,22 +95,18 @@ impl View {
         record.pod.is_some() && self.is_gateway_of(record)
     }
 
-    /// Returns the addresses of the containers that have a route themselves, but publish ports through this host
+    /// Returns the addresses of the pods that this host leads to a route
     pub fn behind_host<'a>(
         &self,
         route: &AdvertisedRoute,
         records: impl Iterator<Item = &'a Record>,
     ) -> BTreeSet<IpNetwork> {
-        if route.listed.selector.is_empty() && self.direct_routes.contains(&route.id) {
-            // Their default route comes first.
-            return BTreeSet::new();
-        }
         let own_address = |record: &Record| {
             let (address, _is_open) = self.admission(route, record)?;
             ends(route, record, address).map(|(from, _next_hop)| IpNetwork::from(from))
         };
         records
-            .filter(|record| record.pod.is_none() && self.is_gateway_of(record))
+            .filter(|record| self.is_routed_by_host(record))
             .filter_map(own_address)
             .collect()
     }
@@ -111,13 +123,16 @@ impl View {
     /// Returns the rules of the host for its pods
     pub fn routing_of_pods<'a>(
         &self,
-        device: &model::IfName,
+        device: &IfName,
         records: impl Iterator<Item = &'a Record>,
     ) -> Option<Routing> {
-        let mut routing = Routing::default();
+        let mut routing = Routing {
+            spares_marked: true,
+            ..Routing::default()
+        };
         for record in records.filter(|record| self.is_routed_by_host(record)) {
             let mut places = Places::default();
-            for route in &self.floating.routes {
+            for route in self.floating.in_use() {
                 let Some((address, is_open)) =
                     self.admission(route, record).filter(|_use| places.take(route))
                 else {
@@ -144,22 +159,12 @@ impl View {
                         source: None,
                     }
                 };
+                let prefix = route.listed.prefix;
                 let priority = BEFORE_MAIN + rank(route);
-                routing.add(
-                    BEFORE_MAIN,
-                    None,
-                    route.listed.prefix,
-                    RoutingTarget::MainIfMarked,
-                );
                 if is_for_all {
-                    routing.add(
-                        BEFORE_MAIN + FOR_ALL - 1,
-                        None,
-                        route.listed.prefix,
-                        RoutingTarget::LongerThan(route.listed.prefix.prefix()),
-                    );
+                    routing.add(priority, None, prefix, RoutingTarget::LongerThan(prefix.prefix()));
                 }
-                routing.add(priority, Some(from), route.listed.prefix, target);
+                routing.add(priority + 1, Some(from), prefix, target);
             }
         }
         // Pods have to reach the API server and the kubelets, whatever becomes of the routers.
@@ -173,23 +178,40 @@ impl View {
         if self.floating.routes.is_empty() || interfaces.iter().any(|record| self.is_routed_by_host(record)) {
             return None;
         }
-        let mut routing = Routing::default();
+        let mut routing = Routing {
+            spares_marked: interfaces.iter().any(|record| self.is_gateway_of(record)),
+            ..Routing::default()
+        };
         let mut places = Places::default();
-        for route in &self.floating.routes {
+        for route in self.floating.in_use() {
             let mut own = interfaces.iter().filter(|record| record.handed_over.is_empty());
             if let Some((record, (address, is_open))) =
                 own.find_map(|record| Some((record, self.admission(route, record)?)))
                 && places.take(route)
             {
-                self.add_inside(
-                    &mut routing,
-                    route,
-                    record,
-                    ends(route, record, address).filter(|_ends| is_open),
-                );
+                self.add_inside(&mut routing, route, record, address, is_open);
             }
         }
         self.completed(routing)
+    }
+
+    /// Returns the rules for the replies of a container with these routes
+    pub(super) fn reply_rules(&self, routing: &Routing, interfaces: &[&Record]) -> Option<ReplyRules> {
+        let mut rules = ReplyRules {
+            devices: interfaces.iter().flat_map(|record| record.devices()).collect(),
+            gateway: self.host_mac.filter(|_mac| routing.spares_marked),
+            ..ReplyRules::default()
+        };
+        for (rule, target) in &routing.rules {
+            // After the main table, a route gets only the packets that have no other way.
+            if let RoutingTarget::Via { source, .. } = target
+                && rule.priority < AFTER_MAIN
+            {
+                rules.clients.insert(rule.to);
+                rules.sources.extend(source);
+            }
+        }
+        (!rules.clients.is_empty()).then_some(rules)
     }
 
     fn add_inside(
@@ -197,41 +219,49 @@ impl View {
         routing: &mut Routing,
         route: &AdvertisedRoute,
         record: &Record,
-        ends: Option<(IpAddr, IpAddr)>,
+        address: Ipv4Addr,
+        is_open: bool,
     ) {
         let prefix = route.listed.prefix;
         let is_for_all = route.listed.selector.is_empty();
+        let ends = ends(route, record, address).filter(|_ends| is_open);
         if is_for_all && ends.is_none() {
             return;
         }
-        // A container with a default route through a host on that LAN keeps it.
-        let is_last_resort = is_for_all && self.direct_routes.contains(&route.id);
-        let priority = rank(route) + if is_last_resort { AFTER_MAIN } else { BEFORE_MAIN };
-        routing.add(BEFORE_MAIN, None, prefix, RoutingTarget::LongerThan(0));
-        // A container reaches its host, and so its name server, by its default route.
+        // A route of the container itself wins unless it is wider, as in any router.
+        let own_routes = RoutingTarget::LongerThan(prefix.prefix().saturating_sub(1));
+        routing.add(BEFORE_MAIN + rank(route), None, prefix, own_routes);
         for own in self.host_networks.iter().filter(|own| prefix.contains(own.ip())) {
+            // A container reaches its host, and so its name server, by its default route.
             routing.add(BEFORE_MAIN, None, own.ip().into(), RoutingTarget::Main);
-            if is_for_all && let Ok(subnet) = IpNetwork::new(own.network(), own.prefix()) {
-                routing.add(BEFORE_MAIN + FOR_ALL - 1, None, subnet, RoutingTarget::Main);
+            let lan = IpNetwork::new(own.network(), own.prefix()).ok();
+            if let Some(lan) = lan.filter(|lan| is_for_all && lan.prefix() > prefix.prefix()) {
+                routing.add(BEFORE_MAIN + FOR_ALL + width(lan), None, lan, RoutingTarget::Main);
             }
         }
-        let Some((from, next_hop)) = ends else {
-            return routing.add(priority, None, prefix, RoutingTarget::Unreachable);
-        };
-        let via = RoutingTarget::Via {
-            device: Device::of(record),
-            next_hop,
-            source: Some(from),
-        };
-        // Replies of published ports have the address of another interface, and have to leave by that one.
-        routing.add(priority, Some(from), prefix, via.clone());
-        if from.is_ipv4() {
-            routing.add(priority, Some(Ipv4Addr::UNSPECIFIED.into()), prefix, via.clone());
-            // With rp_filter, a container in another subnet would not answer the ARP requests of a router.
-            let routers = route.router_addresses.iter().map(|router| IpAddr::V4(*router));
-            for router in routers.filter(|router| !record.addresses.iter().any(|own| own.contains(*router))) {
-                routing.add(priority, Some(from), router.into(), via.clone());
+        // A container with a default route through a host on that LAN keeps it.
+        let is_last_resort = is_for_all && self.direct_routes.contains(&route.id);
+        let priority = rank(route) + 1 + if is_last_resort { AFTER_MAIN } else { BEFORE_MAIN };
+        let target = ends.map_or(RoutingTarget::Unreachable, |(from, next_hop)| {
+            RoutingTarget::Via {
+                device: Device::of(record),
+                next_hop,
+                source: Some(from),
             }
+        });
+        if prefix.is_ipv6() {
+            // A table without a router has no source by which a rule could match the sockets that have none yet.
+            return routing.add(priority, ends.map(|(from, _next_hop)| from), prefix, target);
+        }
+        // Replies of published ports have the address of another interface, and have to leave by that one.
+        for from in [address, Ipv4Addr::UNSPECIFIED] {
+            routing.add(priority, Some(from.into()), prefix, target.clone());
+        }
+        // With rp_filter, a container in another subnet would not answer the ARP requests of a router.
+        let routers = route.router_addresses.iter().map(|router| IpAddr::V4(*router));
+        let is_on_link = |router: &IpAddr| record.addresses.iter().any(|own| own.contains(*router));
+        for router in routers.filter(|router| is_open && !is_on_link(router)) {
+            routing.add(priority, Some(address.into()), router.into(), target.clone());
         }
     }
 
@@ -308,7 +338,12 @@ fn rank(route: &AdvertisedRoute) -> u32 {
     } else {
         1
     };
-    first + 128 - u32::from(route.listed.prefix.prefix())
+    first + width(route.listed.prefix)
+}
+
+/// Each length has two priorities: the first for the main table, and the second for the route
+fn width(prefix: IpNetwork) -> u32 {
+    2 * (128 - u32::from(prefix.prefix()))
 }
 
 #[cfg(test)]

@@ -191,7 +191,10 @@ fn prints_every_option_as_an_argument() {
     };
     for arg in WeavedArgs::command().get_arguments() {
         let name = arg.get_long().unwrap_or("reset");
-        assert!(matches!(name, "reset" | "prepare") || is_listed(name), "{name}");
+        assert!(
+            matches!(name, "reset" | "prepare" | "require-route") || is_listed(name),
+            "{name}"
+        );
     }
 }
 

@@ -1,7 +1,7 @@
 //! The multicast groups of one port.
 //!
-//! The kernel of the container has the true list, so no querier and no timer is needed, and a restart loses nothing.
-//! Reports make a join take effect before that list is read, and tell of stacks that pass the kernel by.
+//! The kernel of the container has the true list, so no querier and no timer is needed. Reports make a join take
+//! effect before that list is read, and tell of stacks that pass the kernel by, which a starting weaved asks once.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};

@@ -38,7 +38,7 @@ pub const SOLICITED_NODES: u128 = 0xff02 << 112 | 0x1_ff00_0000;
 pub struct HostDirectory {
     /// Addresses whose requests go to one other host; they ascend, and do not overlap
     pub owners: Vec<OwnedSpan>,
-    /// The owners that flood a request for an address that they lack; for others, its sender floods the repetition
+    /// Without effect, since the sender of a request floods each repetition
     pub flooding_owners: BTreeSet<PeerName>,
     /// The groups of the hosts
     pub listeners: Listeners<PeerName>,

@@ -111,13 +111,9 @@ impl Switch {
         // Gratuitous ARP comes from its own target, and a probe for a duplicate address from none.
         let is_for_all = request.ethertype == Some(ETH_P_ARP)
             && [request.ip_dst.value(), 0].contains(&request.ip_src.value());
-        let may_be_lost = match steering.targets[RequestSide::Own as usize]
-            .find(target_of(request))
-            .1
-        {
-            Target::Host(owner) => !steering.hosts.flooding_owners.contains(&owner),
-            Target::Port(_) | Target::Unknown => false,
-        };
+        // The owner may be dead, or a bridge, which floods no request for an address that it lacks.
+        let (_prefix, target) = steering.targets[RequestSide::Own as usize].find(target_of(request));
+        let may_be_lost = matches!(target, Target::Host(_));
         (is_for_all || may_be_lost && self.recent_requests.is_repeated(request, now))
             .then(|| vec![Stage::Flood.step()])
     }

@@ -50,7 +50,7 @@ fn prints_host_with_open_vswitch() {
     }))
     .unwrap();
     assert_eq!(
-        Status(&status, None).to_string(),
+        Status(&status, None, &device_drops()).to_string(),
         "\
 degraded: /s/weaved.redb: no space
 
@@ -80,7 +80,7 @@ HandshakeErrors: 2 wrong password
           Flows: 12 (3 masks)
             MTU: 1450
   SleeveThreads: 2 each way
-          Drops: 3 sleeve: no key from the peer, 1 unknown reason
+          Drops: 3 sleeve: no key from the peer, 1 unknown reason, 4000 weave-sleeve: tx_dropped
         Repairs: 1 TAP device, 2 port
 
         Service: host
@@ -126,7 +126,7 @@ fn prints_host_without_open_vswitch_and_peers() {
     status["host"] = serde_json::json!({ "filter": "none", "filter_error": "cannot run nft" });
     let status: StatusReport = serde_json::from_value(status).unwrap();
     assert_eq!(
-        Status(&status, None).to_string(),
+        Status(&status, None, &[]).to_string(),
         "\
 ok: this host is the only one of its network
 
@@ -196,7 +196,7 @@ fn prints_state_of_weave_docker() {
             ),
             Some(agent),
         );
-        let text = Status(&host.weaved.report, host.agent.as_ref()).to_string();
+        let text = Status(&host.weaved.report, host.agent.as_ref(), &[]).to_string();
         assert!(text.trim_start().starts_with(first), "{text}");
         assert!(text.trim_end().ends_with(last), "{text}");
     }
@@ -228,4 +228,10 @@ fn counts_neighbor_that_is_expected_back_once() {
         summary(&serde_json::from_value(status).unwrap()),
         "1 other host: 1 unreachable (h2)"
     );
+}
+
+fn device_drops() -> [api::DeviceDrops; 2] {
+    [("tx_dropped", false), ("rx_dropped", true)].map(|(reason, is_harmless)| {
+        api::DeviceDrops::new("weave-sleeve".into(), reason.into(), 4000, is_harmless)
+    })
 }

@@ -27,7 +27,6 @@ pub(crate) use self::handlers::{policy_routes, routes, routes_in};
 pub(crate) use self::ipv6::register_ipv6;
 pub(crate) use self::policies::register_blocked;
 use crate::routes::latency::Latencies;
-use crate::status::Totals;
 
 /// Values of path labels; the last one for connections without a path
 const PATHS: [&str; 3] = [PathKind::Fastdp.id(), PathKind::Sleeve.id(), NO_PATH];
@@ -47,7 +46,7 @@ pub(crate) fn registry(
     full: &FullStatus,
     (connections, kernel_share): (&[Connection], Option<f64>),
     dns: Option<&Counters>,
-    (kernel_drops, queue_drops): (&BTreeMap<(Place, String), u64>, &Totals),
+    (kernel_drops, queue_drops): (&BTreeMap<(Place, String), u64>, &[api::DeviceDrops]),
     latencies: &Latencies,
     dialect: Dialect,
 ) -> Registry {
@@ -84,11 +83,11 @@ fn drops(
     families: &mut Families,
     status: &StatusReport,
     by_kernel: &BTreeMap<(Place, String), u64>,
-    by_queues: &Totals,
+    by_queues: &[api::DeviceDrops],
 ) {
     let by_queues = by_queues
         .iter()
-        .map(|((place, reason), packets)| (place.as_str(), *reason, *packets as f64));
+        .map(|drops| (drops.place.as_str(), drops.reason.as_str(), drops.packets as f64));
     let by_weaved = DropReason::ALL
         .iter()
         .map(|reason| ("weaved", reason.id(), count_of(&status.drops, *reason)));
@@ -391,6 +390,42 @@ pub(crate) fn register_supply(registry: &mut Registry, free_ratio: f64, reserve:
         "weave_ipam_reserve_ips",
         "Containers of the default subnet that this host can still start without another host.",
         reserve as f64,
+    );
+    registry.register_collector(Box::new(families));
+}
+
+/// Adds the numbers of routers of the advertised routes
+pub(crate) fn register_routes(registry: &mut Registry, routes: &[api::ListedRoute]) {
+    let labels = |route: &api::ListedRoute| {
+        [
+            ("prefix", route.prefix.to_string()),
+            ("selector", api::selector_text(&route.selector)),
+            (
+                "source",
+                route.source.map(|source| source.to_string()).unwrap_or_default(),
+            ),
+        ]
+    };
+    let labels = Vec::from_iter(routes.iter().map(labels));
+    let series = |value: fn(&api::ListedRoute) -> usize| {
+        let both = labels.iter().zip(routes);
+        both.map(move |(labels, route)| {
+            (
+                labels.each_ref().map(|(name, text)| (*name, text.as_str())),
+                value(route) as f64,
+            )
+        })
+    };
+    let mut families = Families::default();
+    families.gauges(
+        "weave_route_routers",
+        "Hosts that advertise a route.",
+        series(|route| route.routers.len()),
+    );
+    families.gauges(
+        "weave_route_standbys",
+        "Routers that can take a route over from the active one.",
+        series(api::ListedRoute::standbys),
     );
     registry.register_collector(Box::new(families));
 }

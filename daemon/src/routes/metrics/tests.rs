@@ -111,6 +111,12 @@ fn in_dialect(dialect: Dialect) -> String {
         dialect,
     );
     register_supply(&mut registry, 0.5, 250);
+    let route = api::ListedRoute::new(
+        "192.0.2.0/24".parse().unwrap(),
+        api::Labels::new(),
+        [10, 32, 0, 2].into(),
+    );
+    register_routes(&mut registry, &[route]);
     let mut ipv6 = api::Ipv6Status::default();
     ipv6.enabled = true;
     register_ipv6(&mut registry, &ipv6);

@@ -7,14 +7,14 @@
 //!   sha MAC  spa IP  tha 0  tpa IP                         ICMPv6 136: override, target IP, option 2: MAC
 //! ```
 
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
 
 use ipnetwork::IpNetwork;
 use model::{IfName, Mac};
 use nix::errno::Errno;
 
-use crate::frames::arp;
 use crate::frames::packet::PacketSocket;
+use crate::frames::{arp, ipv6, queries};
 use crate::netns::{EnterError, Netns};
 
 /// Sends one announcement per address from `device` inside `netns`
@@ -27,7 +27,16 @@ pub async fn announce(
     mac: Mac,
     addresses: &[IpNetwork],
 ) -> Result<(), AnnounceError> {
-    let frames: Vec<Vec<u8>> = addresses.iter().map(|address| frame(mac, address.ip())).collect();
+    let frames = addresses.iter().map(|address| frame(mac, address.ip())).collect();
+    send(netns, device, frames).await
+}
+
+/// Asks the stations behind a device for their multicast groups, which they report within a second
+pub async fn query_groups(netns: &Netns, device: &IfName, mac: Mac) -> Result<(), AnnounceError> {
+    send(netns, device, vec![queries::igmp(mac), queries::mld(mac)]).await
+}
+
+async fn send(netns: &Netns, device: &IfName, frames: Vec<Vec<u8>>) -> Result<(), AnnounceError> {
     let device = device.clone();
     netns
         .run(move || {
@@ -54,50 +63,9 @@ fn frame(mac: Mac, address: IpAddr) -> Vec<u8> {
     match address {
         // Requests of an own address
         IpAddr::V4(ip) => arp::request(mac, ip, ip),
-        IpAddr::V6(ip) => neighbor_advertisement(mac, ip),
+        IpAddr::V6(ip) => ipv6::advertisement(mac, ip),
     }
 }
-
-fn neighbor_advertisement(mac: Mac, ip: Ipv6Addr) -> Vec<u8> {
-    const OVERRIDE: u8 = 0x20;
-    const TARGET_LINK_LAYER_ADDRESS: [u8; 2] = [2, 1];
-    let mut icmp = vec![136, 0, 0, 0, OVERRIDE, 0, 0, 0];
-    icmp.extend(ip.octets());
-    icmp.extend(TARGET_LINK_LAYER_ADDRESS);
-    icmp.extend(mac.octets());
-    let checksum = icmpv6_checksum(ip, ALL_NODES, &icmp).to_be_bytes();
-    icmp[2..4].copy_from_slice(&checksum);
-
-    let mut frame = Vec::with_capacity(86);
-    frame.extend(ALL_NODES_MAC);
-    frame.extend(mac.octets());
-    frame.extend([0x86, 0xdd]);
-    frame.extend([0x60, 0, 0, 0, 0, icmp.len() as u8, NEXT_HEADER_ICMPV6, 255]);
-    frame.extend(ip.octets());
-    frame.extend(ALL_NODES.octets());
-    frame.extend(icmp);
-    frame
-}
-
-/// Returns the checksum of RFC 4443 section 2.3 over the pseudo-header and a message of even length
-fn icmpv6_checksum(source: Ipv6Addr, destination: Ipv6Addr, message: &[u8]) -> u16 {
-    let words = |bytes: &[u8]| -> u32 {
-        bytes
-            .chunks_exact(2)
-            .map(|w| u32::from(u16::from_be_bytes([w[0], w[1]])))
-            .sum()
-    };
-    let mut sum = words(&source.octets()) + words(&destination.octets()) + words(message);
-    sum += message.len() as u32 + u32::from(NEXT_HEADER_ICMPV6);
-    while sum > 0xffff {
-        sum = (sum & 0xffff) + (sum >> 16);
-    }
-    !(sum as u16)
-}
-
-const ALL_NODES: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
-const ALL_NODES_MAC: [u8; 6] = [0x33, 0x33, 0, 0, 0, 1];
-const NEXT_HEADER_ICMPV6: u8 = 58;
 
 #[cfg(test)]
 mod tests {
@@ -127,8 +95,8 @@ mod tests {
     fn neighbor_advertisement_has_valid_checksum() {
         let frame = frame(MAC, "fd00::5".parse().unwrap());
         assert_eq!(frame.len(), 86);
-        let source = "fd00::5".parse().unwrap();
+        let covered = [&frame[22..], &[0, 32, 0, ipv6::ICMPV6]].concat();
         // The sum over a message with a valid checksum is zero.
-        assert_eq!(icmpv6_checksum(source, ALL_NODES, &frame[54..]), 0);
+        assert_eq!(ipv6::checksum(&covered), [0, 0]);
     }
 }

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::os::fd::AsFd as _;
 use std::time::{Duration, Instant};
 
 use model::{IfName, Mac};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
+use crate::frames::ipv6;
 use crate::frames::packet::PacketSocket;
 
 const ETHERTYPE: [u8; 2] = [0x08, 0x06];
@@ -40,11 +41,31 @@ pub fn owners(
     target: Ipv4Addr,
     wait: Duration,
 ) -> io::Result<BTreeSet<Mac>> {
-    let socket = PacketSocket::open_for(device, u16::from_be_bytes(ETHERTYPE))?;
     // A broadcast would be steered to one of them.
     let mut question = request(mac, sender, target);
     question[..ALL_HOSTS.len()].copy_from_slice(&ALL_HOSTS);
-    socket.send(&question)?;
+    ask(device, &question, wait, |frame| owner(frame, target))
+}
+
+/// Like [`owners`], by a probe for a duplicate address, which needs no own address and changes no cache
+pub fn probe(device: &IfName, mac: Mac, target: IpAddr, wait: Duration) -> io::Result<BTreeSet<Mac>> {
+    match target {
+        IpAddr::V4(target) => owners(device, (mac, Ipv4Addr::UNSPECIFIED), target, wait),
+        IpAddr::V6(target) => ask(device, &ipv6::probe(mac, target), wait, |frame| {
+            ipv6::advertiser(frame, target)
+        }),
+    }
+}
+
+/// Sends a frame, and collects the senders of the answers that have its Ethernet type
+fn ask(
+    device: &IfName,
+    question: &[u8],
+    wait: Duration,
+    sender_of: impl Fn(&[u8]) -> Option<Mac>,
+) -> io::Result<BTreeSet<Mac>> {
+    let socket = PacketSocket::open_for(device, u16::from_be_bytes([question[12], question[13]]))?;
+    socket.send(question)?;
     let begun = Instant::now();
     let mut owners = BTreeSet::new();
     loop {
@@ -54,9 +75,9 @@ pub fn owners(
         if left < Duration::from_millis(1) || poll(&mut ready, millis)? == 0 {
             return Ok(owners);
         }
-        let mut frame = [0; 64];
+        let mut frame = [0; 128];
         let length = socket.receive(&mut frame)?;
-        owners.extend(frame.get(..length).and_then(|frame| owner(frame, target)));
+        owners.extend(frame.get(..length).and_then(&sender_of));
     }
 }
 

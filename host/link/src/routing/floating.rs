@@ -34,6 +34,21 @@ impl Links {
         Ok(found)
     }
 
+    /// Gives the host exactly these floating addresses, and begins their lease anew
+    pub async fn set_floating_addresses(
+        &self,
+        wanted: &BTreeSet<(u32, IpAddr)>,
+        lease: Option<u32>,
+    ) -> Result<(), NetlinkError> {
+        for &(index, address) in self.floating_addresses().await?.difference(wanted) {
+            self.remove_floating_address(index, address).await?;
+        }
+        for &(index, address) in wanted {
+            self.add_floating_address(index, address, lease).await?;
+        }
+        Ok(())
+    }
+
     /// Adds or renews a floating address, which the kernel removes after the seconds of a lease
     pub async fn add_floating_address(
         &self,

@@ -7,6 +7,7 @@
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::ops::RangeInclusive;
 
 use ipnetwork::IpNetwork;
 use rtnetlink::packet_core::{NLM_F_CREATE, NLM_F_REPLACE};
@@ -20,6 +21,9 @@ use crate::{Links, NetlinkError};
 
 /// The originator of weaved's rules and routes; the kernel assigns this number to nobody
 const PROTOCOL: RouteProtocol = RouteProtocol::Other(87);
+
+/// The priorities by which weaved knows its rules among those that have the kernel as their originator
+const PRIORITIES: RangeInclusive<u32> = 31_000..=31_600;
 
 /// Has an IPv6 rule match the source that a socket without one would get from its table
 const FIB_RULE_FIND_SADDR: u32 = 0x1_0000;
@@ -44,6 +48,10 @@ pub struct PolicyRule {
     pub to: IpNetwork,
     /// It matches only packets with this mark
     pub mark: Option<u32>,
+    /// It matches only packets without the bit [`Self::REPLY_BIT`] in their mark
+    pub spares_replies: bool,
+    /// It names the kernel as its originator, since systemd-networkd removes the rules of all others
+    pub is_protected: bool,
     /// Number of the table
     pub table: u32,
     /// Only routes with a longer prefix than this count
@@ -61,6 +69,8 @@ pub struct TableRoute {
     pub table: u32,
     /// Its destination
     pub to: IpNetwork,
+    /// See [`PolicyRule::is_protected`]
+    pub is_protected: bool,
 }
 
 /// The effect of a [`TableRoute`]; of two with the same destination, the earlier kind wins
@@ -85,8 +95,11 @@ impl PolicyRule {
     /// Number of the main table
     pub const MAIN_TABLE: u32 = libc::RT_TABLE_MAIN as u32;
 
-    /// The mark of packets that take no advertised route; it has none of the bits of kube-proxy and of CNI plugins
+    /// The mark by which release 0.5.0 keeps packets away from advertised routes
     pub const DIRECT_MARK: u32 = 0x7765_0061;
+
+    /// The bit of a mark that keeps a packet away from advertised routes; other programs left it to Weave Net
+    pub const REPLY_BIT: u32 = 0x2_0000;
 
     fn message(&self) -> RuleMessage {
         let mut message = RuleMessage::default();
@@ -101,11 +114,15 @@ impl PolicyRule {
         attributes.extend([
             RuleAttribute::Priority(self.priority),
             RuleAttribute::Table(self.table),
-            RuleAttribute::Protocol(PROTOCOL),
+            RuleAttribute::Protocol(protocol(self.is_protected)),
         ]);
         attributes.extend((self.to.prefix() > 0).then(|| RuleAttribute::Destination(self.to.ip())));
         attributes.extend(self.from.map(RuleAttribute::Source));
         attributes.extend(self.mark.map(RuleAttribute::FwMark));
+        attributes.extend(
+            self.spares_replies
+                .then_some(RuleAttribute::FwMask(Self::REPLY_BIT)),
+        );
         attributes.extend(
             self.longer_than
                 .map(|length| RuleAttribute::SuppressPrefixLen(length.into())),
@@ -120,12 +137,17 @@ impl PolicyRule {
             from: None,
             to: everywhere(header.family)?,
             mark: None,
+            spares_replies: false,
+            is_protected: false,
             table: 0,
             longer_than: None,
             finds_source: header.flags.bits() & FIB_RULE_FIND_SADDR != 0,
         };
+        let mut originator = None;
         for attribute in &message.attributes {
             match *attribute {
+                RuleAttribute::Protocol(protocol) => originator = Some(protocol),
+                RuleAttribute::FwMask(mask) => rule.spares_replies = mask == Self::REPLY_BIT,
                 RuleAttribute::Priority(priority) => rule.priority = priority,
                 RuleAttribute::Table(table) => rule.table = table,
                 RuleAttribute::FwMark(mark) => rule.mark = Some(mark),
@@ -135,10 +157,8 @@ impl PolicyRule {
                 _ => {}
             }
         }
-        message
-            .attributes
-            .contains(&RuleAttribute::Protocol(PROTOCOL))
-            .then_some(rule)
+        rule.is_protected = PRIORITIES.contains(&rule.priority) && originator == Some(protocol(true));
+        (originator? == protocol(rule.is_protected)).then_some(rule)
     }
 }
 
@@ -165,6 +185,7 @@ impl TableRoute {
             TableTarget::Unreachable => (RouteType::Unreachable, 3),
         };
         message.header.kind = kind;
+        message.header.protocol = protocol(self.is_protected);
         message.header.destination_prefix_length = self.to.prefix();
         message.attributes.extend([
             RouteAttribute::Destination(self.to.ip().into()),
@@ -201,7 +222,32 @@ impl TableRoute {
                 source,
             },
         };
-        (header.protocol == PROTOCOL).then_some(Self { target, table, to })
+        let is_protected = header.protocol == protocol(true);
+        (header.protocol == protocol(is_protected)).then_some(Self {
+            target,
+            table,
+            to,
+            is_protected,
+        })
+    }
+}
+
+impl PolicyRouting {
+    /// Returns the same, with or without [protection](PolicyRule::is_protected)
+    #[must_use]
+    pub fn protected(self, is_protected: bool) -> Self {
+        let rules = self
+            .rules
+            .into_iter()
+            .map(|rule| PolicyRule { is_protected, ..rule });
+        let routes = self.routes.into_iter().map(|route| TableRoute {
+            is_protected,
+            ..route
+        });
+        Self {
+            rules: rules.collect(),
+            routes: routes.collect(),
+        }
     }
 }
 
@@ -276,9 +322,16 @@ fn read(socket: &mut RequestSocket) -> Result<PolicyRouting, NetlinkError> {
 fn table_request(is_ipv4: bool, table: u32) -> RouteMessage {
     let mut message = RouteMessage::default();
     message.header.address_family = family(is_ipv4);
-    message.header.protocol = PROTOCOL;
     message.attributes.push(RouteAttribute::Table(table));
     message
+}
+
+const fn protocol(is_protected: bool) -> RouteProtocol {
+    if is_protected {
+        RouteProtocol::Kernel
+    } else {
+        PROTOCOL
+    }
 }
 
 const fn family(is_ipv4: bool) -> AddressFamily {

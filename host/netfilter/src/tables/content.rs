@@ -53,6 +53,8 @@ pub(crate) enum ChainKind {
     Filter,
     /// It sees only the first packet of a connection, and may translate its addresses
     Nat,
+    /// After a change of the source or the mark, the kernel routes an own packet anew
+    Route,
 }
 
 /// A hook of IP; those of a bridge have the same numbers
@@ -93,6 +95,8 @@ pub(super) enum Key {
     DeviceAndMac,
     /// Two addresses, then a protocol and a port in four bytes each
     Attempt(Ip),
+    /// The address and the port of a peer, and an own port, in four bytes each; it stands for an own address
+    Exchange(Ip),
     /// The last 32 bits of the target of a neighbor advertisement
     TargetSuffix,
 }
@@ -415,6 +419,11 @@ impl Set {
             has_pairs: true,
             ..Self::new(Key::Address(ip), SetKind::Recent { size, timeout }, [])
         }
+    }
+
+    /// Returns a map in which rules record the own address of up to `size` exchanges of datagrams for some time
+    pub(crate) fn exchanges(ip: Ip, size: u32, timeout: Duration) -> Self {
+        Self::new(Key::Exchange(ip), SetKind::Recent { size, timeout }, [])
     }
 
     /// Returns a set of Ethernet types that the kernel empties after some time

@@ -122,6 +122,7 @@ pub(crate) enum Source {
     RouteType(End),
     ConnectionState,
     ConnectionStatus,
+    ConnectionMark,
     ConnectionDirection,
     ConnectionProtocol,
     ConnectionAddress(Tuple, End, Ip),
@@ -187,6 +188,16 @@ pub(crate) enum Statement {
     SetPort(End, u16),
     /// Replaces the mark of the packet
     SetMark(u32),
+    /// Changes some bits of the mark of the packet or of its connection, and keeps the others
+    ChangeMark {
+        of: Source,
+        bits: u32,
+        is_set: bool,
+    },
+    /// Notes in a [map of exchanges](super::Set::exchanges) which own address a datagram has; the peer is at this end
+    RecordExchange(End, Ip, &'static str),
+    /// Gives a datagram the source that such a map has for it, without conntrack; fails without one
+    RestoreSource(Ip, &'static str),
     /// Keeps the packet out of the connection table
     Notrack,
     /// Has the kernel report the rules that the packet meets
@@ -283,6 +294,13 @@ impl Ip {
 }
 
 impl End {
+    pub(crate) const fn opposite(self) -> Self {
+        match self {
+            Self::Source => Self::Destination,
+            Self::Destination => Self::Source,
+        }
+    }
+
     pub(crate) const fn port(self, protocol: PortProtocol) -> Field<u16> {
         Field::of(Source::Port(self, protocol as u8))
     }
@@ -455,6 +473,18 @@ pub(crate) fn is_ipv6() -> Statement {
 
 pub(super) fn has_mark(mark: u32) -> Statement {
     Field::of(Source::Mark).is(&HostOrder(mark))
+}
+
+/// Passes if the mark of the packet or of its connection has one of these bits
+pub(crate) fn has_mark_bit(of: Source, bits: u32) -> Statement {
+    Field::of(of).has_any_bit_of(&HostOrder(bits))
+}
+
+/// Passes the segments that try to open a connection
+pub(crate) fn is_syn() -> Statement {
+    const SYN: u8 = 0x02;
+    const ACK: u8 = 0x10;
+    TCP_FLAGS.masked(&(SYN | ACK), Test::Equal(vec![SYN]))
 }
 
 pub(crate) fn has_no_input_device() -> Statement {

@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, Result, ensure};
 use lab::cluster::{Cluster, Pod, Proxy, sleeper};
-use lab::judge::translated::sees;
+use lab::judge::translated::{sees, try_source};
 use lab::requirement::Kernel;
 use lab::topology::Lab;
 use serde_json::json;
@@ -201,5 +201,26 @@ fn egress(lab: &mut Lab) -> Result<()> {
         )?;
         cluster.sh(&format!("kubectl annotate node {router} weave.works/routes-"))?;
     }
-    leaves_as(&billing, &cluster.nodes[0].address()?.to_string())
+    leaves_as(&billing, &cluster.nodes[0].address()?.to_string())?;
+
+    // The variable of the chart's value needs no other, and its route outlasts the last router.
+    let routes = json!([{
+        "prefix": "0.0.0.0/0", "source": EGRESS_ADDRESS, "selector": {"app": "billing"},
+        "nodeSelector": {"role": "router"},
+    }]);
+    cluster.sh("kubectl label node node2 role=router")?;
+    kubectl(
+        &cluster,
+        &format!("set env daemonset/weave-net WEAVE_ACCEPT_ROUTES- 'ROUTES={routes}'"),
+    )?;
+    cluster.wait_for_network()?;
+    wait_for_old_pods(&cluster)?;
+    leaves_as(&billing, EGRESS_ADDRESS)?;
+    cluster.sh("kubectl label node node2 role-")?;
+    wait_output("nodeSelector", || {
+        cluster.nodes[0].sh("weavectl status | grep -om1 nodeSelector")
+    })?;
+    let leaked = try_source(&billing.namespace, &outside, cluster.outside.namespace());
+    ensure!(leaked.is_err(), "without a router, the pod leaves as {leaked:?}");
+    Ok(())
 }

@@ -68,6 +68,7 @@ fn act(lab: &mut Lab, wire: Wire) -> Result<()> {
     let stage = Stage::new(lab, wire)?;
     stage.reserves().context("the first holder")?;
     stage.refuses_second_holder().context("a second holder")?;
+    stage.keeps_holder_without_state().context("a lost state")?;
     stage.leaves_cut_host().context("the move")?;
     stage.mutes_stale_holder().context("the return")?;
     stage
@@ -149,6 +150,20 @@ impl Stage {
         serves(&self.old, &self.clients)
     }
 
+    /// No other container has claimed the address, so its holder goes on
+    fn keeps_holder_without_state(&self) -> Result<()> {
+        let former = self.author.status()?.router.name;
+        self.author.kill_weaved()?;
+        std::fs::remove_dir_all(self.author.state_dir())?;
+        self.relaunch_author()?;
+        eventually("the former name is removed", || {
+            ctl(&self.heir, &format!("rmpeer {former}"))
+        })?;
+        wait_state(&self.heir, "held")?;
+        serves(&self.old, &self.clients)?;
+        recovers(&self.author)
+    }
+
     fn leaves_cut_host(&self) -> Result<()> {
         self.switch.cut(&self.author)?;
         wait_state(&self.heir, "unreachable")?;
@@ -165,6 +180,9 @@ impl Stage {
         self.relaunch_author()?;
         wait_code(&self.author, "reservation_lost")?;
         self.is_muted().context("after a restart")?;
+        self.author
+            .sh("for port in $(ip -brief link | grep -o '^vethwe[^@]*'); do ip link set $port up; done")?;
+        self.is_muted().context("after its port was set up")?;
 
         ctl(
             &self.heir,

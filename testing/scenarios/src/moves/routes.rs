@@ -25,6 +25,7 @@ use super::{
     CLOSED_PORT, Connection, OPEN_PORT, Switch, Wire, ctl, ensure_lost, eventually, refuses, wait_code,
     wait_listed,
 };
+use crate::faults::reports::sh;
 use crate::policies::{apply, policy};
 use crate::scenario::Scenario;
 use crate::why::wait_why;
@@ -50,13 +51,22 @@ const PREFIXES: [(IpVersion, &str); 2] = [
 const SERVER: Ipv4Addr = Ipv4Addr::new(192, 168, 102, 5);
 const EGRESS: Ipv4Addr = Ipv4Addr::new(192, 168, 102, 100);
 const OTHER_EGRESS: Ipv4Addr = Ipv4Addr::new(192, 168, 102, 101);
+/// Prints the items of routes in a namespace, in an order that does not depend on their age
+const STATE: &str = "{ ip rule; ip -brief address | xargs -n1; nft list tables; } | sort";
 const SELECTOR: &str = "--selector=app=billing";
 
 /// Arguments that `route advertise` refuses, each with a part of its message
 const BAD_OFFERS: &[(&str, &str)] = &[
     ("0.0.0.0/0", "selector"),
     ("10.0.0.0/8", "selector"),
-    ("192.168.101.0/24", "selector"),
+    (
+        "192.168.102.0/24 --selector=app=a --source=192.168.102.5",
+        "MAC address",
+    ),
+    (
+        "2001:db8:66::/64 --selector=app=a --source=2001:db8:66::5",
+        "MAC address",
+    ),
     ("192.168.102.0/33", "192.168.102.0/33"),
     ("192.168.102.0/24 --source=192.168.102.100", "selector"),
     (
@@ -94,8 +104,10 @@ fn act(lab: &mut Lab, wire: Wire) -> Result<()> {
     for (arguments, text) in BAD_OFFERS {
         refuses(&stage.router1.host, &format!("route advertise {arguments}"), text)?;
     }
+    wait_listed(&stage.router1.host, "route ls", <[Value]>::is_empty)?;
     stage.routes_all().context("a plain route")?;
     stage.translates_selected(lab).context("an egress address")?;
+    stage.repairs_items().context("damage")?;
     stage.fails_over().context("failover")?;
     stage.changes_source().context("another egress address")?;
     stage.loses_packets().context("without a router")?;
@@ -164,12 +176,64 @@ impl Stage {
         self.ensure_lost(&self.worker.other.both(), CLOSED_PORT)?;
         let line = format!("{} {SERVER}", self.worker.other.container.name());
         wait_why(&self.worker.host, &line, |why| why.stdout.contains("router1"))?;
+        self.gains_from_a_standby()?;
         for (_version, prefix) in PREFIXES {
-            ctl(&self.router1.host, &format!("route withdraw {prefix}"))?;
+            for router in [&self.router1, &self.router2] {
+                ctl(&router.host, &format!("route withdraw {prefix}"))?;
+            }
         }
         [&self.router1, &self.router2, &self.worker]
             .into_iter()
             .try_for_each(Site::wait_clean)
+    }
+
+    /// A masqueraded connection would not survive a handover
+    fn gains_from_a_standby(&self) -> Result<()> {
+        for (_version, prefix) in PREFIXES {
+            ctl(&self.router2.host, &format!("route advertise {prefix}"))?;
+        }
+        self.worker.wait_routers(&self.router1, 1)?;
+        let clients = self.worker.other.both();
+        let connections = self.connect(&clients, self.router1.own_source()?)?;
+        self.router1.host.restart_with(&[])?;
+        exchange_all(&connections).context("after a restart")?;
+        drop(connections);
+
+        self.lan.cut(&self.router1.host)?;
+        self.connect(&clients, self.router2.own_source()?)
+            .context("while the first router forwards nothing")?;
+        wait_code(&self.worker.host, "route_standby_lost")?;
+        self.lan.heal(&self.router1.host)
+    }
+
+    /// Each item of a route returns after damage
+    fn repairs_items(&self) -> Result<()> {
+        let container = &self.worker.billing.container;
+        let router = self.router1.host.namespace();
+        for (namespace, damage) in [
+            (container, "ip rule flush protocol 87".to_owned()),
+            (container, "nft delete table inet weave-replies".to_owned()),
+            (
+                self.worker.host.namespace(),
+                "ip rule del priority 31210".to_owned(),
+            ),
+            (router, format!("ip address del {EGRESS}/32 dev eth1")),
+            (router, "nft delete table inet weave-routes".to_owned()),
+        ] {
+            let state = || namespace.output(&["sh", "-c", STATE]);
+            let before = state()?;
+            sh(namespace, &damage)?;
+            eventually(&format!("`{damage}` is undone"), || {
+                let after = state()?;
+                ensure!(after == before, "{after}\ninstead of\n{before}");
+                Ok(())
+            })?;
+        }
+        // systemd-networkd removes the rules of all other protocols.
+        self.worker
+            .host
+            .sh("ip rule flush protocol 87; ip rule | grep ^31")
+            .map(drop)
     }
 
     fn translates_selected(&self, lab: &mut Lab) -> Result<()> {
@@ -253,6 +317,7 @@ impl Stage {
         self.lan.set_port(&self.router1.host, &["down"])?;
         wait_code(&self.router1.host, "router_fault")?;
         wait_code(&self.worker.host, "route_down")?;
+        self.router1.host.sh(&format!("! ip address | grep {EGRESS}/"))?;
         self.ensure_lost(&self.worker.billing.both(), OPEN_PORT)?;
         self.connect(&[&self.worker.other.pod], self.worker.own_source()?)?;
         self.lan.set_port(&self.router1.host, &["up"])?;
@@ -347,7 +412,7 @@ impl Site {
         let script =
             "{ ip -4 rule; ip -6 rule; ip route show table all; } | grep -E '(lookup|table) [0-9]|proto 87'
                       ip -oneline address show scope global | grep -E '/(32|128) '
-                      nft list tables | grep weave-routes";
+                      nft list tables | grep -E 'weave-(routes|replies)'";
         for namespace in [
             self.host.namespace(),
             &self.billing.container,

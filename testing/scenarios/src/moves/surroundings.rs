@@ -15,10 +15,11 @@ use lab::requirement::Kernel;
 use lab::topology::{ETHERNET, Host, Lab};
 use lab::wait::{PATIENCE, scaled};
 use lab::weave::{Launch, usual_path};
-use serde_json::json;
+use serde_json::{Value, json};
 
-use super::{ATTEMPT, ctl, eventually, refuses, wait_code};
+use super::{ATTEMPT, ctl, eventually, refuses, wait_code, wait_listed};
 use crate::cni::{Runtime, address_of};
+use crate::faults::reports::sh;
 use crate::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
@@ -62,6 +63,13 @@ fn act(lab: &mut Lab) -> Result<()> {
         client,
     };
 
+    stage.refusal_leaves_nothing().context("a refused route")?;
+    // The router may advertise the LAN over which its neighbors reach it.
+    for verb in ["advertise", "withdraw"] {
+        eventually(verb, || {
+            ctl(&stage.router, &format!("route {verb} 192.168.101.0/24"))
+        })?;
+    }
     ctl(&stage.router, &format!("route advertise {LAN}"))?;
     stage
         .leaves_as(&stage.router_source()?)
@@ -74,6 +82,20 @@ fn act(lab: &mut Lab) -> Result<()> {
 }
 
 impl Stage {
+    /// Another program has locked the name of the table, so the route fails only after it was published
+    fn refusal_leaves_nothing(&self) -> Result<()> {
+        let lock =
+            "exec nft --interactive < <(echo 'add table inet weave-routes { flags owner; }'; sleep 600)";
+        let _locker = self.router.namespace().start(&["bash", "-c", lock])?;
+        eventually("the table is locked", || {
+            self.router.sh("nft list table inet weave-routes")
+        })?;
+        refuses(&self.router, &format!("route advertise {LAN}"), "nftables")?;
+        wait_listed(&self.router, "route ls", <[Value]>::is_empty)?;
+        ensure!(self.router.exposed()?.is_empty(), "the host stays exposed");
+        Ok(())
+    }
+
     /// The replies to a client inside the prefix have to return by the way of its requests
     fn publishes_ports(&self, lab: &mut Lab) -> Result<()> {
         let address = self.worker.address()?;
@@ -82,6 +104,10 @@ impl Stage {
         self.worker.sh(
             "nft 'add table ip ports; add chain ip ports in { type nat hook prerouting priority -100; }'",
         )?;
+        // As kube-proxy does, another program sets a bit early, and needs exactly that mark later.
+        self.worker.sh("nft 'add rule ip ports in meta mark set 0x4000
+                  add chain ip ports on { type filter hook forward priority 0; }
+                  add rule ip ports on ct state new iifname eth0 meta mark != 0x4000 drop'")?;
         let pod = "K8S_POD_NAMESPACE=shop;K8S_POD_NAME=web;K8S_POD_UID=web";
         for (name, arguments, port) in [("podman", "", 8001), ("pod", pod, 8002)] {
             let container = lab.container(name)?;
@@ -93,19 +119,63 @@ impl Stage {
             self.worker.sh(&format!(
                 "nft add rule ip ports in tcp dport {port} dnat to {inside}:{PORT}"
             ))?;
-            let source = match arguments {
-                "" => self.worker.exposed()?.first().context("no gateway")?.to_string(),
-                _pod => SERVER.to_string(),
-            };
             let published = format!("{address}:{port}");
             sees(
                 self.server.namespace(),
                 &published,
                 container.namespace(),
-                &source,
+                &SERVER.to_string(),
+            )?;
+            sees(
+                container.namespace(),
+                &format!("{SERVER}:{PORT}"),
+                self.server.namespace(),
+                &self.router_source()?,
             )?;
         }
+        self.answers_datagrams(address)?;
         self.server.sh(&format!("ip route del {address}")).map(drop)
+    }
+
+    /// As with Docker, the requests arrive on another interface, and the server's socket has no address
+    fn answers_datagrams(&self, published: Ipv4Addr) -> Result<()> {
+        self.worker.sh(&format!(
+            "sysctl -w net.ipv4.ip_forward=1
+             ip link add outer up type veth peer name outer netns {}
+             ip address add 172.17.0.1/24 dev outer
+             nft add rule ip ports in udp dport 5140 dnat to 172.17.0.2:514",
+            self.client.name()
+        ))?;
+        sh(
+            &self.client,
+            "ip link set outer up; ip address add 172.17.0.2/24 dev outer
+                          ip route add default via 172.17.0.1",
+        )?;
+        let bind = |namespace: &Namespace, address: (Ipv4Addr, u16)| -> Result<UdpSocket> {
+            let socket = namespace.enter(|| Ok(UdpSocket::bind(address)?))?;
+            socket.set_read_timeout(Some(scaled(PATIENCE)))?;
+            Ok(socket)
+        };
+        let inside = bind(&self.client, (Ipv4Addr::UNSPECIFIED, 514))?;
+        let caller = bind(self.server.namespace(), (SERVER, 0))?;
+        caller.send_to(b"?", (published, 5140))?;
+        let (_length, client) = inside.recv_from(&mut [0])?;
+        ensure!(client == caller.local_addr()?, "the container sees {client}");
+        inside.send_to(b"!", client)?;
+        let (_length, origin) = caller.recv_from(&mut [0])?;
+        ensure!(
+            origin == (published, 5140).into(),
+            "the reply comes from {origin}"
+        );
+
+        let callee = bind(self.server.namespace(), (SERVER, 0))?;
+        inside.send_to(b"?", callee.local_addr()?)?;
+        let (_length, origin) = callee.recv_from(&mut [0])?;
+        ensure!(
+            origin.ip().to_string() == self.router_source()?,
+            "its own request comes from {origin}"
+        );
+        self.worker.sh("ip link delete outer").map(drop)
     }
 
     /// One socket sends throughout, so the router has a translation from before each change

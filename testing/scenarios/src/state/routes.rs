@@ -220,8 +220,10 @@ mod tests {
     use super::*;
 
     /// Routes with the method POST that leave nothing to compare
-    fn without_rows() -> [&'static str; 23] {
+    fn without_rows() -> [&'static str; 24] {
         [
+            // It stores what a stop does.
+            routes::STOP_FOR_RESTART.path,
             routes::LOOKUP.path,
             routes::TRACE.path,
             routes::RESOLVE_RECEIVER.path,

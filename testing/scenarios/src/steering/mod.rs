@@ -1,5 +1,6 @@
 //! ARP, neighbor solicitations and multicast spare the bystanders, and all that needs a flood still gets one.
 
+mod keepalived;
 mod member;
 pub(crate) mod upgrade;
 
@@ -72,7 +73,7 @@ struct Network {
 }
 
 fn launch() -> Launch {
-    Launch::plain().flag(PREFIX)
+    Launch::plain().flag(PREFIX).flag("--steering=on")
 }
 
 fn in_a_mesh(lab: &mut Lab) -> Result<()> {
@@ -85,8 +86,11 @@ fn in_a_mesh(lab: &mut Lab) -> Result<()> {
     network.spares_inner_bridge(lab)?;
     network.saved_ruleset_loads(lab)?;
     network.holds_under_a_policy()?;
+    network.keeps_reported_group()?;
     network.works_without_weaved()?;
-    network.floods_on_request()
+    network.floods_on_request()?;
+    network.floods_multicast_by_default()?;
+    keepalived::follows_the_manual(&network)
 }
 
 fn in_line(lab: &mut Lab, launch: &Launch, path: PathKind) -> Result<()> {
@@ -389,6 +393,48 @@ impl Network {
         self.hosts[0].ctl(&["policy", "delete", "all"]).map(drop)
     }
 
+    /// The kernel of `beside` has no part in this group, as with a network stack in user space
+    fn keeps_reported_group(&self) -> Result<()> {
+        let mac = self.beside.container.mac()?.parse::<Mac>()?.octets();
+        let wire = Injector::open(self.beside.namespace(), Container::INTERFACE)?;
+        let header = [
+            8, 0, 0x45, 0, 0, 28, 0, 0, 0, 0, 1, 2, 0xc8, 0xdc, 0, 0, 0, 0, 239, 1, 2, 3,
+        ];
+        let report = [
+            &[1, 0, 0x5e, 1, 2, 3][..],
+            &mac,
+            &header,
+            &[0x16, 0, 0xf8, 0xfa, 239, 1, 2, 3],
+        ]
+        .concat();
+        let is_query = |frame: &Vec<u8>| frame.get(23) == Some(&2) && frame.get(38) == Some(&0x11);
+        self.hosts[2].restart_with(&[])?;
+        wait_until("weaved asks for the groups", PATIENCE, || {
+            Ok(self.beside.frames.take().iter().any(is_query))
+        })?;
+        wire.send(&report)?;
+        self.client.is_heard_by(GROUPS[0], &self.others(), &["beside"])?;
+        let leave = [0x17, 0, 0xf7, 0xfa];
+        wire.send(&[&report[..34], &leave, &report[38..]].concat())
+    }
+
+    /// The third host prunes, so it also shows that both kinds of hosts work together
+    fn floods_multicast_by_default(&self) -> Result<()> {
+        let [a, b, c] = &self.hosts;
+        a.restart_with(&["--default", "steering"])?;
+        b.restart_with(&["--default", "steering"])?;
+        c.restart_with(&["--steering=on"])?;
+        self.steers_requests()?;
+        for group in GROUPS {
+            let _member = self.server.join(group)?;
+            self.client
+                .is_heard_by(group, &self.others(), &["near", "idle", "server"])?;
+            self.beside
+                .is_heard_by(group, &[&self.client, &self.idle], &["client", "idle"])?;
+        }
+        Ok(())
+    }
+
     fn works_without_weaved(&self) -> Result<()> {
         let [a, b, c] = &self.hosts;
         let _member = self.server.join(GROUPS[0])?;
@@ -409,7 +455,12 @@ impl Network {
 
     fn floods_on_request(&self) -> Result<()> {
         for host in &self.hosts {
-            host.launch(&launch().flag("--steering=off").peer(self.hosts[0].address()?))?;
+            host.launch(
+                &Launch::plain()
+                    .flag(PREFIX)
+                    .flag("--steering=off")
+                    .peer(self.hosts[0].address()?),
+            )?;
         }
         asks_only(
             self.client.namespace(),

@@ -51,7 +51,7 @@ fn act(lab: &mut Lab) -> Result<()> {
             .iter()
             .try_for_each(|host| replace(host, Version::This, &hosts))
             .and_then(|()| {
-                client.is_heard_by(GROUPS[0], &[&idle], &[])?;
+                client.is_heard_by(GROUPS[0], &[&idle], &["idle"])?;
                 asks_only(client.namespace(), early.address.into(), &[&idle], &[])
             });
         is_over.store(true, Ordering::Relaxed);

@@ -1,12 +1,14 @@
 use std::sync::Arc;
 
-use api::{Labels, ListedRoute};
+use api::{Labels, ListedRoute, PeerRef, RouteSpec, Router, RouterState};
 
 use super::*;
 use crate::floating::Floating;
-use crate::{InterfaceId, LabelsByWriter};
+use crate::wanted::Item;
+use crate::{InterfaceId, LabelsByWriter, Records};
 
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 32, 1, 7);
+const NEXT_HOP: Ipv4Addr = Ipv4Addr::new(10, 32, 0, 2);
 
 #[test]
 fn a_selected_container_is_refused_until_its_router_confirms_it() {
@@ -54,8 +56,11 @@ fn a_direct_way_comes_first_unless_the_route_has_a_selector() {
 #[test]
 fn a_wide_route_spares_the_own_host_and_without_a_selector_its_lan() {
     for (selector, spared) in [
-        (billing(), &["192.168.50.129/32"][..]),
-        (Labels::new(), &["192.168.50.129/32", "192.168.50.128/25"]),
+        (billing(), &["192.168.50.3/32", "192.168.50.129/32"][..]),
+        (
+            Labels::new(),
+            &["192.168.50.3/32", "192.168.50.129/32", "192.168.50.128/25"],
+        ),
     ] {
         let routing = routing(Some(billing()), |floating| {
             floating.routes[0].listed.selector = selector;
@@ -81,6 +86,87 @@ fn a_selected_container_outside_all_known_subnets_is_refused() {
     assert!(refuses(&routing.unwrap()));
 }
 
+#[test]
+fn a_route_without_a_router_yields_to_a_wider_one_unless_the_source_would_change() {
+    use RouterState::{Active, Standby, Unreachable};
+    for (selector, state, sources, is_used) in [
+        (Labels::new(), Active, [None, None], true),
+        (Labels::new(), Standby, [None, None], true),
+        (Labels::new(), Unreachable, [None, None], false),
+        (billing(), Unreachable, [None, None], true),
+        (billing(), Unreachable, [Some(100), Some(101)], true),
+        (billing(), Unreachable, [Some(100), Some(100)], false),
+    ] {
+        let mut routes = vec![
+            route("192.168.50.7/32", selector.clone(), state),
+            route("192.168.50.0/24", selector.clone(), Active),
+        ];
+        for (route, source) in routes.iter_mut().zip(sources) {
+            route.listed.source = source.map(|last| [192, 168, 50, last].into());
+        }
+        let floating = Floating {
+            routes,
+            ..Floating::default()
+        };
+        assert_eq!(
+            floating.in_use().count() == 2,
+            is_used,
+            "{selector:?} {state:?} {sources:?}"
+        );
+    }
+}
+
+#[test]
+fn a_route_of_the_container_wins_only_over_wider_advertised_ones() {
+    let routing = routing(None, |floating| {
+        let for_all = |prefix| route(prefix, Labels::new(), RouterState::Active);
+        floating.routes = vec![for_all("172.20.5.0/24"), for_all("172.20.0.0/16")];
+    });
+    let rules = routing.unwrap().rules.into_iter();
+    let mut steps = Vec::from_iter(rules.map(|(rule, target)| match target {
+        RoutingTarget::LongerThan(length) => format!("main beyond /{length}"),
+        _via => rule.to.to_string(),
+    }));
+    steps.dedup();
+    assert_eq!(
+        steps,
+        [
+            "main beyond /23",
+            "172.20.5.0/24",
+            "main beyond /15",
+            "172.20.0.0/16"
+        ]
+    );
+}
+
+#[test]
+fn a_router_has_its_table_always_and_its_addresses_only_with_a_free_source() {
+    let source = IpAddr::from([192, 168, 50, 100]);
+    for (is_held, is_free, addresses) in [(false, true, 0), (true, false, 0), (true, true, 2)] {
+        let mut view = view(|floating| {
+            let route = &mut floating.routes[0];
+            route.own = route.listed.routers.first().cloned();
+            route.listed.source = Some(source);
+            route.is_held = is_held;
+        });
+        view.free_sources.extend(is_free.then_some(source));
+        let items = view.own_host(&"weave".parse().unwrap(), &Records::default());
+        assert!(items.iter().any(|item| matches!(item, Item::RouteTable(_))));
+        let count = |item: &Item| {
+            if let Item::RouterAddresses(own) = item {
+                own.places.len()
+            } else {
+                0
+            }
+        };
+        assert_eq!(
+            items.iter().map(count).sum::<usize>(),
+            addresses,
+            "{is_held} {is_free}"
+        );
+    }
+}
+
 fn billing() -> Labels {
     [("app".to_owned(), "billing".to_owned())].into()
 }
@@ -93,41 +179,48 @@ fn refuses(routing: &Routing) -> bool {
 }
 
 fn routing(labels: Option<Labels>, change: impl FnOnce(&mut Floating)) -> Option<Routing> {
-    let mut listed = ListedRoute::new(
-        "192.168.50.0/24".parse().unwrap(),
-        billing(),
-        Ipv4Addr::new(10, 32, 0, 2),
-    );
-    listed.accepted = true;
-    let route = AdvertisedRoute {
-        id: "remote".to_owned(),
-        listed,
-        router_addresses: Vec::new(),
-        own: None,
-        is_held: false,
-        is_handed_over: false,
-        selected: BTreeSet::new(),
-        confirmed: BTreeSet::new(),
-    };
+    view(change).routing(&[&record(labels)])
+}
+
+fn view(change: impl FnOnce(&mut Floating)) -> View {
     let mut floating = Floating {
-        routes: vec![route],
+        routes: vec![route("192.168.50.0/24", billing(), RouterState::Active)],
         subnets: ["10.32.0.0/12".parse().unwrap()].into(),
         ..Floating::default()
     };
     change(&mut floating);
-    let record = Record {
+    View {
+        floating: Arc::new(floating),
+        direct_routes: ["direct".to_owned()].into(),
+        host_networks: ["192.168.50.129/25", "192.168.50.3/19"]
+            .map(|own| own.parse().unwrap())
+            .into(),
+        exposed: vec!["10.32.0.1/12".parse().unwrap()],
+        ..View::default()
+    }
+}
+
+fn record(labels: Option<Labels>) -> Record {
+    Record {
         addresses: vec![IpNetwork::new(ADDRESS.into(), 24).unwrap()],
         labels: LabelsByWriter {
             runtime: labels,
             administrator: None,
         },
         ..Record::new(InterfaceId::of("c1".parse().unwrap()))
+    }
+}
+
+/// Returns an accepted route with one router
+fn route(prefix: &str, selector: Labels, state: RouterState) -> AdvertisedRoute {
+    let mut listed = ListedRoute::new(prefix.parse().unwrap(), selector, NEXT_HOP);
+    let host = PeerRef {
+        name: "02:00:00:00:00:01".parse().unwrap(),
+        nickname: "router".parse().unwrap(),
     };
-    let view = View {
-        floating: Arc::new(floating),
-        direct_routes: ["direct".to_owned()].into(),
-        host_networks: ["192.168.50.129/25".parse().unwrap()].into(),
-        ..View::default()
-    };
-    view.routing(&[&record])
+    let spec = RouteSpec::new(listed.prefix);
+    listed.accepted = true;
+    listed.active = (state == RouterState::Active).then(|| host.clone());
+    listed.routers = vec![Router::new(host, spec, "lan".parse().unwrap(), state)];
+    AdvertisedRoute::new(prefix.to_owned(), listed)
 }

@@ -27,6 +27,8 @@ use super::rule::{Ip, Verdict};
 const ELEMENTS: usize = 128;
 
 /// include/datatype.h of nftables
+const TYPE_IPADDR: u32 = 7;
+const TYPE_IP6ADDR: u32 = 8;
 const TYPE_ETHERADDR: u32 = 9;
 
 /// Adds the requests about one table to a batch
@@ -78,6 +80,7 @@ impl Encoder<'_> {
             let kind = match base.kind {
                 ChainKind::Filter => "filter",
                 ChainKind::Nat => "nat",
+                ChainKind::Route => "route",
             };
             let hook = vec![
                 HookAttribute::Number(HookNumber::Other(base.hook as u32)),
@@ -137,11 +140,20 @@ impl Encoder<'_> {
             ],
             SetKind::Macs => to_macs(SetFlags::Map),
             SetKind::IntervalMacs => to_macs(SetFlags::Map | SetFlags::Interval),
-            SetKind::Recent { size, timeout } => vec![
-                SetAttribute::Flags(SetFlags::Timeout | SetFlags::Eval),
-                SetAttribute::Timeout(timeout.as_millis() as u64),
-                SetAttribute::Description(vec![SetDescription::Size(size)]),
-            ],
+            SetKind::Recent { size, timeout } => {
+                let mut flags = SetFlags::Timeout | SetFlags::Eval;
+                let mut attributes = vec![
+                    SetAttribute::Timeout(timeout.as_millis() as u64),
+                    SetAttribute::Description(vec![SetDescription::Size(size)]),
+                ];
+                if let Key::Exchange(ip) = set.key {
+                    flags |= SetFlags::Map;
+                    attributes.push(SetAttribute::DataType(ip.either(TYPE_IPADDR, TYPE_IP6ADDR)));
+                    attributes.push(SetAttribute::DataLen(ip.either(4, 16)));
+                }
+                attributes.push(SetAttribute::Flags(flags));
+                attributes
+            }
         });
         self.batch.create(NfTablesMessage::NewSet(message));
     }
@@ -261,8 +273,6 @@ fn successor(mut key: Vec<u8>) -> Option<Vec<u8>> {
 fn describe_key(key: Key, has_pairs: bool) -> [SetAttribute; 3] {
     // include/datatype.h of nftables, and udata.h of libnftnl
     const TYPE_INTEGER: u32 = 4;
-    const TYPE_IPADDR: u32 = 7;
-    const TYPE_IP6ADDR: u32 = 8;
     const TYPE_ETHERTYPE: u32 = 10;
     const TYPE_INET_PROTOCOL: u32 = 12;
     const TYPE_INET_SERVICE: u32 = 13;
@@ -289,6 +299,15 @@ fn describe_key(key: Key, has_pairs: bool) -> [SetAttribute; 3] {
             let parts = [address, address, TYPE_INET_PROTOCOL, TYPE_INET_SERVICE];
             let kind = parts.into_iter().fold(0, |kind, part| kind << TYPE_BITS | part);
             (kind, ip.either(16, 40), BYTEORDER_INVALID)
+        }
+        Key::Exchange(ip) => {
+            let parts = [
+                ip.either(TYPE_IPADDR, TYPE_IP6ADDR),
+                TYPE_INET_SERVICE,
+                TYPE_INET_SERVICE,
+            ];
+            let kind = parts.into_iter().fold(0, |kind, part| kind << TYPE_BITS | part);
+            (kind, ip.either(12, 24), BYTEORDER_INVALID)
         }
         Key::Port => (TYPE_INET_SERVICE, 2, BYTEORDER_BIG_ENDIAN),
         Key::Device => (TYPE_IFNAME, libc::IFNAMSIZ as u32, BYTEORDER_HOST_ENDIAN),

@@ -128,8 +128,58 @@ impl Program {
             Statement::Notrack => self.other("notrack", []),
             Statement::Trace => self.set_meta(MetaKey::NftraceBit, vec![1]),
             Statement::SetMark(mark) => self.set_meta(MetaKey::Mark, mark.to_ne_bytes().into()),
+            Statement::ChangeMark { of, bits, is_set } => self.change_mark(*of, *bits, *is_set),
+            Statement::RecordExchange(peer, ip, map) => self.record_exchange(*peer, *ip, map)?,
+            Statement::RestoreSource(ip, map) => {
+                self.load(&exchange(End::Destination, *ip))?;
+                self.look_up(map, Lookup::DestinationRegister(Register::Reg1));
+                self.store_source(*ip);
+            }
         }
         Ok(())
+    }
+
+    fn change_mark(&mut self, of: Source, bits: u32, is_set: bool) {
+        self.load_into(Register::Reg1, of);
+        let added = if is_set { bits } else { 0 };
+        self.mask_and_flip(&(!bits).to_ne_bytes(), &added.to_ne_bytes());
+        if of == Source::ConnectionMark {
+            let key = number(NFTA_CT_KEY, libc::NFT_CT_MARK as u32);
+            self.other("ct", [key, number(NFTA_CT_SREG, Register::Reg1)]);
+        } else {
+            let set = vec![Meta::Key(MetaKey::Mark), Meta::SourceRegister(Register::Reg1)];
+            self.expressions.push(Expressions::Meta(set));
+        }
+    }
+
+    fn record_exchange(&mut self, peer: End, ip: Ip, map: &str) -> Result<(), TableError> {
+        self.load(&exchange(peer, ip))?;
+        // The key fills the first two registers at most.
+        self.load_into(Register::Reg3, Source::Address(peer.opposite(), ip));
+        let attributes = [
+            text(NFTA_DYNSET_SET_NAME, map),
+            number(NFTA_DYNSET_OP, libc::NFT_DYNSET_OP_UPDATE as u32),
+            number(NFTA_DYNSET_SREG_KEY, Register::Reg1),
+            number(NFTA_DYNSET_SREG_DATA, Register::Reg3),
+        ];
+        self.other("dynset", attributes);
+        Ok(())
+    }
+
+    /// Writes the first register to the source address, and corrects the checksums
+    fn store_source(&mut self, ip: Ip) {
+        let mut attributes = vec![
+            number(NFTA_PAYLOAD_SREG, libc::NFT_REG_1 as u32),
+            number(NFTA_PAYLOAD_BASE, libc::NFT_PAYLOAD_NETWORK_HEADER as u32),
+            number(NFTA_PAYLOAD_OFFSET, ip.either(12_u32, 8)),
+            number(NFTA_PAYLOAD_LEN, ip.either(4_u32, 16)),
+            number(NFTA_PAYLOAD_CSUM_FLAGS, NFT_PAYLOAD_L4CSUM_PSEUDOHDR),
+        ];
+        if ip == Ip::V4 {
+            attributes.push(number(NFTA_PAYLOAD_CSUM_TYPE, libc::NFT_PAYLOAD_CSUM_INET as u32));
+            attributes.push(number(NFTA_PAYLOAD_CSUM_OFFSET, 10_u32));
+        }
+        self.other("payload", attributes);
     }
 
     fn record(&mut self, sources: &[Source], set: &str) -> Result<(), TableError> {
@@ -195,16 +245,21 @@ impl Program {
             }
             Test::Masked(mask, test) if mask.iter().all(|byte| *byte == u8::MAX) => self.apply(test),
             Test::Masked(mask, test) => {
-                self.expressions.push(Expressions::Bitwise(vec![
-                    Bitwise::SourceRegister(Register::Reg1),
-                    Bitwise::DestinationRegister(Register::Reg1),
-                    Bitwise::Length(mask.len() as u32),
-                    Bitwise::Mask(DataAttribute::Value(mask.clone())),
-                    Bitwise::Xor(DataAttribute::Value(vec![0; mask.len()])),
-                ]));
+                self.mask_and_flip(mask, &vec![0; mask.len()]);
                 self.apply(test);
             }
         }
+    }
+
+    /// Keeps some bits of the first register, and then inverts others
+    fn mask_and_flip(&mut self, kept: &[u8], inverted: &[u8]) {
+        self.expressions.push(Expressions::Bitwise(vec![
+            Bitwise::SourceRegister(Register::Reg1),
+            Bitwise::DestinationRegister(Register::Reg1),
+            Bitwise::Length(kept.len() as u32),
+            Bitwise::Mask(DataAttribute::Value(kept.into())),
+            Bitwise::Xor(DataAttribute::Value(inverted.into())),
+        ]));
     }
 
     /// Reads the sources into the registers, one behind the other, if the packet has their headers
@@ -359,6 +414,7 @@ fn header_of(source: Source, family: Family) -> Option<(Source, Vec<u8>)> {
         | Source::RouteType(_)
         | Source::ConnectionState
         | Source::ConnectionStatus
+        | Source::ConnectionMark
         | Source::ConnectionDirection
         | Source::ConnectionProtocol
         | Source::ConnectionAddress(..)
@@ -404,6 +460,7 @@ fn load_of(source: Source, family: Family) -> Load {
         Source::RouteType(end) => Load::RouteType(end),
         Source::ConnectionState => Load::Conntrack(libc::NFT_CT_STATE, None),
         Source::ConnectionStatus => Load::Conntrack(libc::NFT_CT_STATUS, None),
+        Source::ConnectionMark => Load::Conntrack(libc::NFT_CT_MARK, None),
         Source::ConnectionDirection => Load::Conntrack(libc::NFT_CT_DIRECTION, None),
         Source::ConnectionProtocol => Load::Conntrack(libc::NFT_CT_PROTOCOL, None),
         Source::ConnectionAddress(tuple, end, ip) => {
@@ -443,12 +500,23 @@ fn length_of(source: Source) -> usize {
         | Source::TargetSuffix
         | Source::VxlanFlags
         | Source::ArpTargetAddress
+        | Source::ConnectionMark
         | Source::ConnectionStatus => 4,
         Source::Target => 16,
         Source::Mac(_) | Source::ArpSenderMac => 6,
         Source::InputDevice | Source::OutputDevice => libc::IFNAMSIZ,
         Source::Address(_, ip) | Source::ConnectionAddress(_, _, ip) => ip.either(4, 16),
     }
+}
+
+/// Returns the key of a datagram in a map of exchanges
+const fn exchange(peer: End, ip: Ip) -> [Source; 3] {
+    let udp = libc::IPPROTO_UDP as u8;
+    [
+        Source::Address(peer, ip),
+        Source::Port(peer, udp),
+        Source::Port(peer.opposite(), udp),
+    ]
 }
 
 fn either<T>(end: End, source: T, destination: T) -> T {

@@ -5,10 +5,12 @@ use rtnetlink::packet_core::{DefaultNla, Emitable as _, NLA_F_NESTED};
 pub(super) const NFTA_CT_DREG: u16 = 1;
 pub(super) const NFTA_CT_KEY: u16 = 2;
 pub(super) const NFTA_CT_DIRECTION: u16 = 3;
+pub(super) const NFTA_CT_SREG: u16 = 4;
 
 pub(super) const NFTA_DYNSET_SET_NAME: u16 = 1;
 pub(super) const NFTA_DYNSET_OP: u16 = 3;
 pub(super) const NFTA_DYNSET_SREG_KEY: u16 = 4;
+pub(super) const NFTA_DYNSET_SREG_DATA: u16 = 5;
 pub(super) const NFT_DYNSET_OP_DELETE: u32 = 2;
 
 pub(super) const NFTA_FIB_DREG: u16 = 1;
@@ -48,6 +50,8 @@ pub(super) const NFTA_PAYLOAD_BASE: u16 = 2;
 pub(super) const NFTA_PAYLOAD_OFFSET: u16 = 3;
 pub(super) const NFTA_PAYLOAD_LEN: u16 = 4;
 pub(super) const NFTA_PAYLOAD_SREG: u16 = 5;
+pub(super) const NFTA_PAYLOAD_CSUM_TYPE: u16 = 6;
+pub(super) const NFTA_PAYLOAD_CSUM_OFFSET: u16 = 7;
 pub(super) const NFTA_PAYLOAD_CSUM_FLAGS: u16 = 8;
 pub(super) const NFT_PAYLOAD_L4CSUM_PSEUDOHDR: u32 = 1;
 

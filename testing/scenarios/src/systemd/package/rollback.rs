@@ -79,6 +79,14 @@ fn act(lab: &mut Lab, Release { version, .. }: Release) -> Result<()> {
         (staying, returning, CURRENT),
         (returning, staying, released),
     ] {
+        if package.version == releases::V0_5_0.version {
+            // The package has to remove what that release refuses.
+            computer
+                .machine
+                .sh("echo WEAVE_STEERING=requests >>/etc/weave/weave.conf")?;
+            computer.run(&["weavectl", "restart", "--accelerator-nics=off"])?;
+            reach_each_other(&computers)?;
+        }
         computer.upgrade(other, package.file)?;
         runs(computer, &package)?;
         reach_each_other(&computers)?;

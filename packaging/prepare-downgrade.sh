@@ -1,0 +1,16 @@
+#!/bin/sh
+# Removes the settings with which release 0.5.0 would not start. It stops no container, and releases no address.
+set -eu
+
+for file in /etc/weave/weaved.env "${WEAVE_STATE_DIR:-/var/lib/weave}/launch.env"; do
+    if [ -f "$file" ]; then
+        sed -i -E '/^WEAVE(D|_KEPT|_FILE)_FLAGS=/ s/--(accelerator-nics=(on|off)|steering=requests) ?//g' "$file"
+    fi
+done
+# An unknown key of weave.conf is only a warning there, but an unknown value is an error.
+conf=/etc/weave/weave.conf
+setting='^[[:space:]]*(export +)?WEAVE_STEERING *= *.?requests'
+if [ -f $conf ] && grep -Eq "$setting" $conf; then
+    sed -i --follow-symlinks -E "/$setting/ s/^/#/" $conf
+    echo "$conf: WEAVE_STEERING=requests is a comment now, because release 0.5.0 does not know that value" >&2
+fi
