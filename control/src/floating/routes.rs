@@ -37,7 +37,7 @@ pub struct RouterReport {
     pub serials: Option<BTreeMap<PeerName, u64>>,
     /// The routes whose source another machine has, each with a message
     pub obstacles: BTreeMap<String, String>,
-    /// Those among them where that machine is no router
+    /// The routes among these where that machine is no router
     pub barred: BTreeSet<String>,
     /// The MAC addresses of the devices toward the prefixes
     pub macs: BTreeMap<IfName, Mac>,

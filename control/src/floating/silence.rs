@@ -67,7 +67,8 @@ impl Witness {
             });
         };
         let last = self.last.replace(reading).unwrap_or(reading);
-        if reading.replies != last.replies {
+        // A counter that has fallen is that of a new table.
+        if reading.replies > last.replies {
             self.has_had_replies = true;
             self.unanswered = None;
             return settled(Replies::Expected);
@@ -75,7 +76,7 @@ impl Witness {
         if std::mem::take(&mut self.was_standby) {
             return settled(Replies::Expected);
         }
-        if !self.do_attempts_fail(reading.attempts != last.attempts, now) {
+        if !self.do_attempts_fail(reading.attempts > last.attempts, now) {
             let replies = if is_suspect {
                 Replies::WereMissing
             } else {
@@ -111,7 +112,7 @@ mod tests {
     use super::*;
 
     /// Takes a letter for each reading: `a` has attempts, `r` also replies, `.` neither, `s` is one of a standby, and
-    /// `~` one after a minute
+    /// `~` one after a minute; `0` is one of new counters
     fn after(readings: &str, first: Replies, other: Replies) -> (Replies, bool) {
         let mut witness = Witness::default();
         let mut traffic = RouteTraffic::default();
@@ -123,6 +124,9 @@ mod tests {
         for letter in readings.chars() {
             traffic.attempts += u64::from("ar".contains(letter));
             traffic.replies += u64::from(letter == 'r');
+            if letter == '0' {
+                traffic = RouteTraffic::default();
+            }
             now += if letter == '~' {
                 MEMORY
             } else {
@@ -159,6 +163,7 @@ mod tests {
                 Expected,
                 (Expected, false),
             ),
+            ("a new table", ".raaa0", Expected, Expected, (Missing, true)),
             (
                 "the clients give up",
                 ".aaa~",

@@ -43,6 +43,8 @@ impl ControlPlane {
                     Reverse(listed.prefix.prefix()),
                     Reverse(listed.selector.len()),
                     listed.selector.clone(),
+                    // The routes of one router keep their order, by which it finds their counters.
+                    listed.prefix,
                     // Routes that differ only in their egress addresses stand in for each other.
                     listed.active.is_none(),
                     // If all of them miss replies, the containers stay with the last one.

@@ -249,6 +249,14 @@ fn routers_without_replies_hand_over_once_whatever_their_priorities() {
         [0, 1],
         "the LAN of the first router fails"
     );
+    assert_eq!(
+        history(&mut world, &[]),
+        [1, 0],
+        "the server fails beside that router"
+    );
+    // That is the remedy in the message.
+    advertise(&mut world, 0, 0);
+    assert_eq!(history(&mut world, &[1]).last(), Some(&1), "the server is back");
 }
 
 #[test]

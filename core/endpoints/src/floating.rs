@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
-use api::{ListedRoute, Router, ipv4_addresses};
+use api::{ListedRoute, Replies, Router, ipv4_addresses};
 use ipnetwork::Ipv4Network;
 use model::{ContainerId, Mac, PeerName};
 
@@ -72,7 +72,7 @@ pub struct AdvertisedRoute {
     pub confirmed: BTreeSet<Ipv4Addr>,
 }
 
-/// The packets that a router has counted for a route; only their changes have a meaning
+/// The packets that a router has counted for a route; only their growth has a meaning
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct RouteTraffic {
     /// Attempts of containers to open a TCP connection
@@ -127,10 +127,16 @@ impl Floating {
         })
     }
 
-    /// Returns the wider route that takes the packets of one without a router
+    /// Returns the wider route that takes the packets of one without a working router
     pub fn wider_stand_in(&self, route: &ListedRoute) -> Option<&ListedRoute> {
+        // A router that has missed replies gets packets again after a while, since only these can show its repair.
+        let works = |route: &ListedRoute| {
+            route
+                .active_router()
+                .is_some_and(|router| router.replies != Replies::Missing)
+        };
         // A standby is about to take over.
-        if route.active.is_some() || route.standbys() > 0 {
+        if works(route) || route.standbys() > 0 {
             return None;
         }
         let keeps_source = |other: &ListedRoute| {
@@ -140,7 +146,7 @@ impl Floating {
             other.prefix.prefix() < route.prefix.prefix() && other.prefix.contains(route.prefix.ip())
         };
         let all = self.routes.iter().map(|other| &other.listed);
-        all.filter(|other| other.accepted && other.active.is_some() && other.selector == route.selector)
+        all.filter(|other| other.accepted && works(other) && other.selector == route.selector)
             .find(|other| is_wider(other) && keeps_source(other))
     }
 

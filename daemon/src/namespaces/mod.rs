@@ -23,7 +23,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use api::catalog::{self, Code};
 use dns_server::InsideServers;
 use endpoints::floating::Floating;
-use endpoints::wanted::{Item, RouteRules, RouterAddresses, Routing, View};
+use endpoints::wanted::{Item, RouteRules, RouterAddresses, Routing, ServedRoute, View};
 use endpoints::{ClosedNetworks, Record, Records, Widening};
 use futures_util::{StreamExt as _, stream};
 use ipnetwork::IpNetwork;
@@ -100,6 +100,7 @@ pub(crate) struct RouteFacts {
     pub(crate) direct_routes: BTreeSet<String>,
     pub(crate) host_networks: BTreeSet<IpNetwork>,
     pub(crate) free_sources: BTreeSet<IpAddr>,
+    pub(crate) lately_served: Vec<ServedRoute>,
     pub(crate) renewal: u64,
 }
 
@@ -146,6 +147,7 @@ impl Namespaces {
         view.direct_routes.clone_from(&state.routes.direct_routes);
         view.host_networks.clone_from(&state.routes.host_networks);
         view.free_sources.clone_from(&state.routes.free_sources);
+        view.lately_served.clone_from(&state.routes.lately_served);
         view.renewal = state.routes.renewal;
         view
     }

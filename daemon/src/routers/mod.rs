@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 use api::{AddressSpec, ApiError, ListedRoute, RouteSpec};
 use control::RouterReport;
 use endpoints::floating::AdvertisedRoute;
-use endpoints::wanted::{Item, View};
+use endpoints::wanted::{Item, ServedRoute, View};
 use futures_util::future::join_all;
 use link::Links;
 use service::repairs::Repairs;
@@ -35,6 +35,9 @@ use crate::policies::Policies;
 
 /// Interval of the renewal of leases, of the readings of counters, and of the checks for changes without an event
 const CHECK_INTERVAL: Duration = Duration::from_millis(1500);
+
+/// Time for which the last router of a required route keeps its rules
+const AFTERCARE: Duration = Duration::from_secs(5);
 
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(1);
 const HANDOVER_CHECK: Duration = Duration::from_millis(5);
@@ -64,6 +67,8 @@ struct Memory {
     announced: BTreeMap<IpAddr, u64>,
     /// The egress addresses that were refused, each with the machines that had it
     refused: BTreeMap<IpAddr, BTreeSet<model::Mac>>,
+    /// The rules of this host's routes, also of those that have just ended, each with the last time
+    served: BTreeMap<String, (ServedRoute, Instant)>,
     sweeps: Sweeps,
     /// The latest request for a new next hop
     renewal: Option<JoinHandle<()>>,
@@ -166,10 +171,24 @@ impl Routers {
         let free_sources = free_sources(view, &uplinks, &memory.held, &mut report).await;
         let held = floating.routes.iter().filter(|route| route.is_held);
         memory.held = held.map(|route| route.id.clone()).collect();
+        for route in floating.routes.iter().filter(|route| route.own.is_some()) {
+            let served = view
+                .served(route)
+                .map(|served| (served.spec.to_string(), (served, Instant::now())));
+            memory.served.extend(served);
+        }
+        memory
+            .served
+            .retain(|_title, (_served, last)| last.elapsed() < AFTERCARE);
         self.namespaces.set_route_facts(RouteFacts {
             direct_routes: uplinks.direct_routes(floating),
             host_networks: uplinks.covered_networks(floating, &self.namespaces.sources().device),
             free_sources,
+            lately_served: memory
+                .served
+                .values()
+                .map(|(served, _last)| served.clone())
+                .collect(),
             renewal: memory.checks,
         });
 
@@ -194,10 +213,12 @@ impl Routers {
             self.policies.orient_isolated().await;
         }
 
-        let served = floating
+        let view = self.namespaces.view();
+        let served = view
+            .floating
             .routes
             .iter()
-            .filter(|route| route.own.is_some())
+            .filter(|route| view.served(route).is_some())
             .enumerate();
         let read = |position| netfilter::router::traffic(&self.namespaces.sources().tables, position);
         let active = served.filter(|(_position, route)| route.is_held);

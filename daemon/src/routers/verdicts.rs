@@ -164,8 +164,12 @@ fn silence(route: &ListedRoute) -> Option<String> {
     let router = route
         .active_router()
         .filter(|router| router.replies == Replies::Missing)?;
+    let further = match route.standbys() {
+        0 => "",
+        _ => "; to let a standby take over once more, advertise the route again on that router",
+    };
     Some(format!(
-        "connections through {} get no reply; check its link {}, that its firewall forwards them, and the server",
+        "connections through {} get no reply; check the server, and the link {} and the firewall of that router{further}",
         router.host.nickname, router.device
     ))
 }

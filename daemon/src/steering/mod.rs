@@ -11,6 +11,7 @@ use std::time::Duration;
 use control::SteeringOffer;
 use dataplane::{Change, Datapath};
 use endpoints::Records;
+use futures_util::future::OptionFuture;
 use link::Links;
 use model::{IfName, Ipv6Prefix, Mac, PeerName};
 use options::OnOff;
@@ -125,7 +126,7 @@ impl Steering {
             }
             offers.send_if_modified(|last| last.replace(offer) != *last);
             tokio::select! {
-                Some(()) = async { listeners.as_mut()?.changed().await.into() } => {}
+                Some(()) = OptionFuture::from(listeners.as_mut().map(PortListeners::changed)) => {}
                 () = self.tables.due() => {}
                 Ok(()) = self.records.changed() => {}
                 Ok(()) = self.prefix.changed() => {}

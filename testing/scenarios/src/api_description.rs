@@ -60,6 +60,8 @@ fn act(lab: &mut Lab) -> Result<()> {
             "--exclude-path",
             path(&routes::STOP),
             "--exclude-path",
+            path(&routes::STOP_FOR_RESTART),
+            "--exclude-path",
             path(&routes::RESET),
         ])
         .env("PYTHONPATH", &packages)

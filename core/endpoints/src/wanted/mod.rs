@@ -50,6 +50,8 @@ pub struct View {
     pub host_networks: BTreeSet<IpNetwork>,
     /// The egress addresses that this host can serve, and that no other machine has
     pub free_sources: BTreeSet<IpAddr>,
+    /// The routes that this host has served until a moment ago
+    pub lately_served: Vec<ServedRoute>,
     /// Changes whenever the lease of a router's addresses has to begin anew
     pub renewal: u64,
 }

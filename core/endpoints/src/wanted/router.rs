@@ -60,6 +60,14 @@ pub struct RouterAddresses {
 impl View {
     /// Returns the rules of a route that this host advertises
     pub fn served(&self, route: &AdvertisedRoute) -> Option<ServedRoute> {
+        let listed = &route.listed;
+        if listed.routers.is_empty() {
+            // Until all hosts know that a required route has lost its last router, this one would masquerade packets.
+            let is_it = |served: &&ServedRoute| {
+                served.spec.prefix == listed.prefix && served.spec.selector == listed.selector
+            };
+            return self.lately_served.iter().find(is_it).cloned();
+        }
         let spec = route.own.as_ref()?.spec.clone();
         let selected = route.selected.iter().copied().map(Ipv4Network::from).collect();
         let mut clients = self.with_derived(match spec.selector.is_empty() {
@@ -69,7 +77,7 @@ impl View {
         clients.retain(|client| client.is_ipv4() == spec.prefix.is_ipv4());
         Some(ServedRoute {
             spec,
-            floats: route.listed.source.is_some(),
+            floats: listed.source.is_some(),
             clients: clients.into_iter().collect(),
         })
     }

@@ -228,9 +228,12 @@ impl Stage {
 
     fn outlasts_authors(&self, last: &Container) -> Result<()> {
         let spare = ctl(&self.heir, "ipam reserve spare")?;
+        let name = self.author.status()?.router.name;
         self.author.kill_weaved()?;
         self.switch.cut(&self.author)?;
-        eventually("the dead host is removed", || ctl(&self.heir, "rmpeer author"))?;
+        eventually("the dead host is removed", || {
+            ctl(&self.heir, &format!("rmpeer {name}"))
+        })?;
         eventually("its address is granted", || {
             ctl(&self.heir, &attach(&self.new, "10.32.0.200/12"))
         })?;

@@ -52,7 +52,8 @@ fn act(lab: &mut Lab) -> Result<()> {
             .try_for_each(|host| replace(host, Version::This, &hosts))
             .and_then(|()| {
                 client.is_heard_by(GROUPS[0], &[&idle], &["idle"])?;
-                asks_only(client.namespace(), early.address.into(), &[&idle], &[])
+                // The client keeps repeating its own requests, which are therefore flooded.
+                asks_only(early.namespace(), client.address.into(), &[&idle], &[])
             });
         is_over.store(true, Ordering::Relaxed);
         upgraded.and(traffic.join().map_err(|_panic| anyhow!("the sender panicked"))?)

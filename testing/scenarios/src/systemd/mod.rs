@@ -72,6 +72,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     site1.ping(site2, |ping| ping)?.all_answered()?;
 
     killed(&machine, site1, site2)?;
+    hands_over_only_at_a_stop(&machine, site1, site2)?;
 
     machine.output(&["weavectl", "stop"])?;
     let unit = Unit::of(&machine)?;
@@ -129,6 +130,38 @@ fn act(lab: &mut Lab) -> Result<()> {
         );
     }
     Ok(())
+}
+
+/// systemd sends weaved the same signal for a restart as for a stop or a shutdown
+fn hands_over_only_at_a_stop(machine: &Machine, site1: &Site, site2: &Site) -> Result<()> {
+    const LAN: &str = "192.168.101.0/24";
+    let is_active =
+        |site: &Site| -> Result<bool> { Ok(site.host.sh("ip -4 address show weave")?.contains("/32 ")) };
+    for site in [site1, site2] {
+        site.host.namespace().sysctl("ipv4/ip_forward", "1")?;
+    }
+    machine.output(&["weavectl", "route", "advertise", LAN])?;
+    wait_until("host1 has the next hop", PATIENCE, || is_active(site1))?;
+    wait_until("host2 knows the route", PATIENCE, || {
+        Ok(site2.host.ctl(&["route", "ls"])?.contains("active"))
+    })?;
+    site2.host.ctl(&["route", "advertise", LAN])?;
+    let has_standby = || Ok(machine.output(&["weavectl", "route", "ls"])?.contains("standby"));
+
+    wait_until("host1 knows its standby", PATIENCE, has_standby)?;
+    machine.output(&["systemctl", "restart", "weaved"])?;
+    connected(site1, site2)?;
+    ensure!(
+        is_active(site1)? && !is_active(site2)?,
+        "a restart has moved the next hop"
+    );
+    wait_until("host1 knows its standby again", PATIENCE, has_standby)?;
+    machine.output(&["systemctl", "stop", "weaved"])?;
+    wait_until("host2 has the next hop", PATIENCE, || is_active(site2))?;
+
+    machine.output(&["systemctl", "start", "weaved"])?;
+    machine.output(&["weavectl", "route", "withdraw", LAN])?;
+    site2.host.ctl(&["route", "withdraw", LAN]).map(drop)
 }
 
 /// Runs systemd's security analysis of the packaged units

@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use api::{Labels, ListedRoute, PeerRef, RouteSpec, Router, RouterState};
+use api::{Labels, ListedRoute, PeerRef, Replies, RouteSpec, Router, RouterState};
 
 use super::*;
 use crate::floating::Floating;
@@ -114,6 +114,32 @@ fn a_route_without_a_router_yields_to_a_wider_one_unless_the_source_would_change
             "{selector:?} {state:?} {sources:?}"
         );
     }
+}
+
+#[test]
+fn a_route_without_replies_yields_to_a_wider_one_until_its_next_trial() {
+    for (replies, used) in [(Replies::Missing, 1), (Replies::WereMissing, 2)] {
+        let for_all = |prefix| route(prefix, Labels::new(), RouterState::Active);
+        let mut floating = Floating {
+            routes: vec![for_all("192.168.50.7/32"), for_all("192.168.50.0/24")],
+            ..Floating::default()
+        };
+        floating.routes[0].listed.routers[0].replies = replies;
+        assert_eq!(floating.in_use().count(), used, "{replies:?}");
+    }
+}
+
+#[test]
+fn the_last_router_of_a_required_route_keeps_its_rules_for_a_moment() {
+    let before = view(|floating| {
+        floating.routes[0].listed.routers[0].spec.selector = billing();
+        floating.routes[0].own = floating.routes[0].listed.routers.first().cloned();
+    });
+    let served = before.served(&before.floating.routes[0]);
+    let mut after = view(|floating| floating.routes[0].listed.routers.clear());
+    assert_eq!(after.served(&after.floating.routes[0]), None);
+    after.lately_served.extend(served.clone());
+    assert!(served.is_some() && after.served(&after.floating.routes[0]) == served);
 }
 
 #[test]

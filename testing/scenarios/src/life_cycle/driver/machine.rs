@@ -30,6 +30,9 @@ const TRUNCATED: u64 = 9000;
 const LEFTOVERS: &str = "tc qdisc del dev eth0 clsact; tc qdisc del dev eth0 ingress
 for table in filter nat; do iptables-legacy -w -t $table -F; iptables-legacy -w -t $table -X; done
 for version in -4 -6; do while ip $version rule del protocol 87; do :; done; done
+for version in -4 -6; do
+    ip $version rule | grep -o '^31[0-9]*' | xargs -rn1 ip $version rule del priority
+done
 iptables-legacy -w -P FORWARD ACCEPT";
 
 /// A host of the walk
