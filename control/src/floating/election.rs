@@ -110,7 +110,7 @@ impl ControlPlane {
         of_own.routes > of_holder.routes || of_own > of_holder && !is_in_doubt
     }
 
-    /// Returns true while this host has a next hop that another router is about to take
+    /// Returns true while this host has a next hop that another router should take
     pub fn is_handing_over(&self) -> bool {
         let own = self.config.name;
         self.merits().iter().any(|(name, merits)| {
@@ -119,11 +119,11 @@ impl ControlPlane {
                 .ledger
                 .get(name)
                 .is_some_and(|entry| entry.host == own && entry.holder.is_some());
-            let routes_of = |host| merits.get(&host).map(|merit| merit.routes);
-            is_held
-                && self
-                    .best_router(merits)
-                    .is_some_and(|best| routes_of(best) > routes_of(own))
+            let own_routes = merits.get(&own).map_or(0, |merit| merit.routes);
+            // Right after a start, the path to a standby may still be missing.
+            let is_better =
+                |(host, merit): (&PeerName, &Merit)| merit.routes > own_routes && self.is_present(*host);
+            is_held && merits.iter().any(is_better)
         })
     }
 
