@@ -216,6 +216,8 @@ impl Machine {
             format!("--accept-routes={PREFIX}"),
         ];
         line.extend(self.id.has_services().then(|| "--kubernetes".to_owned()));
+        // The others have the default, so multicast also passes between both kinds of hosts.
+        line.extend((!self.id.has_services()).then(|| "--steering=on".to_owned()));
         line.extend(peer.map(Host::address).transpose()?.map(|peer| peer.to_string()));
         // The lab starts weave-docker as a service of its own, as systemd does.
         let mut arguments = vec!["launch", "--no-systemd", "--no-docker"];
