@@ -128,8 +128,8 @@ impl Settings {
         exposed_to.extend(move_from.map(|former| ExposeScope::Network(former.ipv4.into())));
         let range = pod.option("ipalloc-range").or_else(|| pod.get("IPALLOC_RANGE"));
         let datapath = pod.option("datapath").unwrap_or_else(|| "weave".to_owned());
-        let routes = ClusterRoute::parse_all(&pod.get("ROUTES").unwrap_or_else(|| "[]".to_owned()));
-        let routes = routes.context("the variable ROUTES, the chart's value routes, is invalid")?;
+        let routes = ClusterRoute::parse_all(&pod.get("KUBE_ROUTES").unwrap_or_else(|| "[]".to_owned()));
+        let routes = routes.context("the variable KUBE_ROUTES, the chart's value routes, is invalid")?;
         let settings = Self {
             peers: pod.list("KUBE_PEERS")?,
             gateway: pod.parsed(EXPOSE_IP)?.unwrap_or(AddressSpec::DefaultSubnet),

@@ -4,7 +4,7 @@
 {{- $tolerations := hasKey .Values "tolerations" | ternary .Values.tolerations (list (dict "operator" "Exists")) -}}
 {{- $variables := dict "IPALLOC_RANGE" .Values.range "MOVE_FROM" (.Values.move).from -}}
 {{- with .Values.ipv6Prefix }}{{ $_ := set $variables "WEAVE_IPV6_PREFIX" . }}{{ end -}}
-{{- with .Values.routes }}{{ $_ := set $variables "ROUTES" (toJson .) }}{{ end -}}
+{{- with .Values.routes }}{{ $_ := set $variables "KUBE_ROUTES" (toJson .) }}{{ end -}}
 {{- if eq (toString .Values.cni.writeConfig) "false" }}{{ $_ := set $variables "WRITE_CNI_CONFIG" "false" }}{{ end -}}
 {{- if include "weave-net.isOn" .Values.uninstall }}{{ $_ := set $variables "UNINSTALL" "true" }}{{ end -}}
 {{- /* An empty variable counts as absent, so it cancels neither the range nor the password. */ -}}

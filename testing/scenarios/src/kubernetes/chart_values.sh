@@ -19,7 +19,7 @@ done
 render --set password.required=true,env.WEAVE_PASSWORD=,range=10.1.0.0/16,env.IPALLOC_RANGE= >values.yaml
 for wanted in 'optional: false' 10.1.0.0/16; do grep -F "$wanted" values.yaml; done
 
-render --set 'routes[0].prefix=192.0.2.0/24,routes[0].nodeSelector.role=router' | grep -A1 ROUTES | grep nodeSelector
+render --set 'routes[0].prefix=192.0.2.0/24,routes[0].nodeSelector.role=router' | grep -A1 KUBE_ROUTES | grep nodeSelector
 
 render --set podMonitor.enabled=true | grep -F '"$1:6782"'
 render --set podMonitor.enabled=true | grep -F '"[$1]:6782"'

@@ -211,7 +211,7 @@ fn egress(lab: &mut Lab) -> Result<()> {
     cluster.sh("kubectl label node node2 role=router")?;
     kubectl(
         &cluster,
-        &format!("set env daemonset/weave-net WEAVE_ACCEPT_ROUTES- 'ROUTES={routes}'"),
+        &format!("set env daemonset/weave-net WEAVE_ACCEPT_ROUTES- 'KUBE_ROUTES={routes}'"),
     )?;
     cluster.wait_for_network()?;
     wait_for_old_pods(&cluster)?;
