@@ -22,7 +22,7 @@ use rand::rngs::StdRng;
 use replica::{Identity, Replica as _};
 
 use super::beside_a_stranger;
-use super::members::{ADDRESSES, NAMES, generate, under};
+use super::members::{ADDRESSES, ANSWER, NAMES, generate, under};
 use crate::scenario::{Scenario, Timed};
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
@@ -76,7 +76,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     for (number, (name, attack)) in ATTACKS.into_iter().enumerate() {
         let mut member = Member::join(stranger.namespace(), to, u64::try_from(number)? + 1)
             .with_context(|| format!("before {name}"))?;
-        under(name, &sites, || {
+        under(name, &sites, ANSWER, || {
             attack(&mut member, &victim)?;
             member.run_for(Duration::from_secs(1));
             Ok(member.ended().map(str::to_owned))

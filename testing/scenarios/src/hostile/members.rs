@@ -14,7 +14,7 @@ use lab::judge::cpu;
 use lab::member::{Member, invented, unix_ms};
 use lab::site::{Site, ping_all_pairs};
 use lab::topology::{ETHERNET, Host, Lab};
-use lab::wait::{PATIENCE, promised, promised_or, wait_until};
+use lab::wait::{PATIENCE, only_promises, promised, promised_or, wait_until};
 use lab::weave::{Launch, PORT, usual_path};
 use model::{Domain, PeerName, ShortId};
 use rand::rngs::StdRng;
@@ -38,8 +38,8 @@ pub(super) const NAMES: Channel = Channel(3);
 /// Maximum peak memory of weaved
 const MEMORY: u64 = 150_000;
 
-/// Time limit for a response; on an idle machine, it takes a quarter of a second at most
-const ANSWER: Duration = Duration::from_secs(1);
+/// Time limit for a response on an idle machine
+pub(super) const ANSWER: Duration = Duration::from_secs(1);
 /// Limit for the work of a response on a busy machine, whose load prolongs even CPU times in a guest
 const WORK_WHEN_BUSY: Duration = Duration::from_secs(5);
 
@@ -113,10 +113,12 @@ fn act(lab: &mut Lab) -> Result<()> {
         short_ids: [site1.host.short_id()?, site2.host.short_id()?],
     };
     let mut rng = StdRng::seed_from_u64(7);
+    // Unoptimized code needs from 0.4 to 1.2 s for the most names of a peer, depending on the machine.
+    let limit = if only_promises() { ANSWER } else { WORK_WHEN_BUSY };
     for (number, (name, attack)) in ATTACKS.into_iter().enumerate() {
         let member = Member::join(stranger.namespace(), to, u64::try_from(number)? + 1)
             .with_context(|| format!("before {name}"))?;
-        under(name, &sites, || {
+        under(name, &sites, limit, || {
             let mut member = member;
             attack(&mut member, &target, &mut rng)?;
             member.run_for(Duration::from_secs(1));
@@ -155,6 +157,7 @@ fn act(lab: &mut Lab) -> Result<()> {
 pub(super) fn under(
     name: &str,
     [site1, site2]: &[Site; 2],
+    limit: Duration,
     attack: impl FnOnce() -> Result<Option<String>>,
 ) -> Result<()> {
     let over = AtomicBool::new(false);
@@ -204,8 +207,8 @@ pub(super) fn under(
     );
     ensure!(peak < MEMORY, "weaved held {peak} kB");
     ensure!(
-        work <= promised_or(ANSWER, WORK_WHEN_BUSY) && wait <= promised(ANSWER),
-        "weaved answered after {wait:?} and {work:?} of work; the limit is {ANSWER:?}"
+        work <= promised_or(limit, WORK_WHEN_BUSY) && wait <= promised(limit),
+        "weaved answered after {wait:?} and {work:?} of work; the limit is {limit:?}"
     );
     Ok(())
 }
