@@ -5,6 +5,9 @@ image:
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
+# One of k3s, rke2, k0s, microk8s and talos selects the directories under cni. It does not set the range.
+distribution: ""
+
 # Addresses of all pods. By default, a running network keeps its range; a new one takes the cluster's range for pods,
 # else 10.32.0.0/12, else another one that fits.
 range: ""
@@ -26,7 +29,7 @@ password:
   # Secret is unencrypted.
   required: false
 
-# Directories of the container runtime
+# Directories of the container runtime. One that differs from its default here overrides that of the distribution.
 cni:
   binDir: /opt/cni/bin
   confDir: /etc/cni/net.d

@@ -21,3 +21,31 @@
 {{- end -}}
 {{- toJson $resources -}}
 {{- end -}}
+
+{{/* The known distributions in YAML, each with those of its directories that are not the usual ones */}}
+{{- define "weave-net.distributions" -}}
+k0s: {}
+k3s: {}
+microk8s:
+  binDir: /var/snap/microk8s/current/opt/cni/bin
+  confDir: /var/snap/microk8s/current/args/cni-network
+rke2: {}
+talos: {}
+{{- end -}}
+
+{{/* The chosen distribution in lower case, or nothing */}}
+{{- define "weave-net.distribution" -}}
+{{- .Values.distribution | default "" | toString | trim | lower -}}
+{{- end -}}
+
+{{/* binDir and confDir in JSON. A default counts as not set, since --reuse-values passes on those of earlier charts. */}}
+{{- define "weave-net.cniDirectories" -}}
+{{- $distributions := include "weave-net.distributions" . | fromYaml -}}
+{{- $preset := get $distributions (include "weave-net.distribution" .) | default dict -}}
+{{- $directories := dict -}}
+{{- range $name, $usual := dict "binDir" "/opt/cni/bin" "confDir" "/etc/cni/net.d" -}}
+{{- $given := get $.Values.cni $name | default $usual -}}
+{{- $_ := set $directories $name (eq $given $usual | ternary (get $preset $name | default $usual) $given) -}}
+{{- end -}}
+{{- toJson $directories -}}
+{{- end -}}

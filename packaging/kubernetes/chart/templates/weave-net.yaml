@@ -2,6 +2,7 @@
 {{- $surge := dict "type" "RollingUpdate" "rollingUpdate" (dict "maxSurge" "10%" "maxUnavailable" 0) -}}
 {{- $strategy := .Values.updateStrategy | default $surge -}}
 {{- $tolerations := hasKey .Values "tolerations" | ternary .Values.tolerations (list (dict "operator" "Exists")) -}}
+{{- $cni := include "weave-net.cniDirectories" . | fromJson -}}
 {{- $variables := dict "IPALLOC_RANGE" .Values.range "MOVE_FROM" (.Values.move).from -}}
 {{- with .Values.ipv6Prefix }}{{ $_ := set $variables "WEAVE_IPV6_PREFIX" . }}{{ end -}}
 {{- with .Values.routes }}{{ $_ := set $variables "KUBE_ROUTES" (toJson .) }}{{ end -}}
@@ -230,8 +231,8 @@ spec:
         - {name: state, hostPath: {path: /var/lib/weave, type: DirectoryOrCreate}}
         - {name: sockets, hostPath: {path: /run/weave, type: DirectoryOrCreate}}
         - {name: netns, hostPath: {path: /run/netns, type: DirectoryOrCreate}}
-        - {name: cni-bin, hostPath: {path: {{ quote .Values.cni.binDir }}, type: DirectoryOrCreate}}
-        - {name: cni-conf, hostPath: {path: {{ quote .Values.cni.confDir }}, type: DirectoryOrCreate}}
+        - {name: cni-bin, hostPath: {path: {{ quote $cni.binDir }}, type: DirectoryOrCreate}}
+        - {name: cni-conf, hostPath: {path: {{ quote $cni.confDir }}, type: DirectoryOrCreate}}
         - {name: udev-rules, hostPath: {path: /run/udev/rules.d, type: DirectoryOrCreate}}
         # Shows a Secret that lacks its key, or that comes after the pod.
         - {name: secret, secret: {secretName: {{ quote .Values.password.secret }}, optional: true, defaultMode: 256}}

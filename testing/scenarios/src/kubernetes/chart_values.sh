@@ -31,5 +31,39 @@ render --set move=null,podMonitor=null,tolerations=null,updateStrategy=null,prio
 kubectl apply --dry-run=server --filename values.yaml
 for wanted in '"operator":"Exists"' '"maxSurge":"10%"' system-node-critical; do grep -F "$wanted" values.yaml; done
 
+# A distribution selects the directories, unless they differ from their defaults, and nothing else.
+render | grep -v 'name: cni-.*hostPath' >rest.yaml
+has_directories() {
+    render --set "$1" >values.yaml
+    grep -F "cni-bin, hostPath: {path: \"$2\"," values.yaml
+    grep -F "cni-conf, hostPath: {path: \"$3\"," values.yaml
+    grep -v 'name: cni-.*hostPath' values.yaml | diff - rest.yaml
+}
+snap=/var/snap/microk8s/current
+for name in k3s RKE2 k0s Talos '' null other true; do
+    has_directories "distribution=$name" /opt/cni/bin /etc/cni/net.d
+done
+for same in distribution=MicroK8s cni.binDir=/opt/cni/bin,cni.confDir=/etc/cni/net.d \
+    cni.binDir=null,cni.confDir=null; do
+    has_directories "distribution=microk8s,$same" $snap/opt/cni/bin $snap/args/cni-network
+done
+has_directories distribution=microk8s,cni.binDir=/own /own $snap/args/cni-network
+has_directories distribution=microk8s,cni.confDir=/own $snap/opt/cni/bin /own
+
+# Only an installation prints the notes.
+notes() { helm install notes chart --namespace kube-system --dry-run=client "$@" >notes.txt; }
+warns() { notes --set "$1" && grep -F "$2" notes.txt; }
+is_quiet() { notes "$@" && if grep WARNING notes.txt; then false; fi; }
+warns distribution=mikrok8s 'Choose one of k0s, k3s, microk8s, rke2, talos'
+warns distribution=MicroK8s 'range is not set'
+warns distribution=microk8s,range=auto 'range is not set'
+warns distro=k3s 'no value distro'
+# Every value of values.yaml is known.
+is_quiet
+for quiet in distribution=null distribution=K3s range=10.1.0.0/16 env.IPALLOC_RANGE=10.1.0.0/16 \
+    env.EXTRA_ARGS=--ipalloc-range=10.1.0.0/16 uninstall=true; do
+    is_quiet --set "distribution=microk8s,$quiet"
+done
+
 # Beside maxSurge, this field can stall an update whose pods become ready a few seconds apart.
 [ "$(render | grep -c '^ *minReadySeconds:')" = 0 ]

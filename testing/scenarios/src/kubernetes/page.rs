@@ -6,7 +6,7 @@ use lab::cluster::Cluster;
 const PAGES: [&str; 6] = [
     "docs/kubernetes.md",
     "docs/kubernetes-changes.md",
-    "docs/kubernetes-k3s.md",
+    "docs/kubernetes-distributions.md",
     "docs/kubernetes-move.md",
     "docs/kubernetes-record.md",
     "docs/kubernetes-troubleshooting.md",
