@@ -38,7 +38,7 @@ talos: {}
 {{- .Values.distribution | default "" | toString | trim | lower -}}
 {{- end -}}
 
-{{/* binDir and confDir in JSON. A default counts as not set, since --reuse-values passes on those of earlier charts. */}}
+{{/* binDir and confDir in JSON. A default counts as not set, since --reuse-values passes on earlier defaults. */}}
 {{- define "weave-net.cniDirectories" -}}
 {{- $distributions := include "weave-net.distributions" . | fromYaml -}}
 {{- $preset := get $distributions (include "weave-net.distribution" .) | default dict -}}
