@@ -34,6 +34,13 @@ pub(crate) const ON_UBUNTU: Scenario = Scenario::new(
 /// Time limit for Docker after a boot
 const BOOT: Duration = Duration::from_secs(60);
 
+const FORBID_RESTARTS: &str =
+    "printf '#!/bin/sh\\nexit 101\\n' >/usr/sbin/policy-rc.d && chmod +x /usr/sbin/policy-rc.d";
+/// Moves the state to a small file system of its own
+const MOUNT_STATE: &str = "systemctl stop weaved && mv /var/lib/weave /mnt/state && mkdir /var/lib/weave && \
+                           mount -t tmpfs -o size=16m state /var/lib/weave && \
+                           cp -a /mnt/state/. /var/lib/weave && systemctl start weaved";
+
 /// Boots a host for each release, with the package and the image of containers in `/mnt`
 fn boot<const N: usize>(lab: &mut Lab, releases: [&str; N]) -> Result<Vec<Computer>> {
     let package = built(".deb")?;
@@ -87,6 +94,7 @@ fn act(lab: &mut Lab, releases: [&str; 2]) -> Result<()> {
     reach_each_other(&computers)?;
 
     for (computer, before) in computers.iter().zip(&before) {
+        computer.upgrade_without_restart()?;
         computer.remove(before)?;
     }
     Ok(())
@@ -196,6 +204,23 @@ impl Computer {
         Ok(())
     }
 
+    /// An upgrade obeys `policy-rc.d`, and does not start a stopped weaved
+    fn upgrade_without_restart(&self) -> Result<()> {
+        let upgrade = ["install", "--reinstall", "/mnt/weave.deb"];
+        let old = Unit::of(&self.machine)?;
+        self.machine.sh(FORBID_RESTARTS)?;
+        self.apt(&upgrade)?;
+        self.run(&["rm", "/usr/sbin/policy-rc.d"])?;
+        let new = Unit::of(&self.machine)?;
+        ensure!(new.pid == old.pid, "despite policy-rc.d: {new:?}");
+
+        self.run(&["weavectl", "stop"])?;
+        self.apt(&upgrade)?;
+        let stopped = Unit::of(&self.machine)?;
+        ensure!(stopped.is_at_rest(), "after a stop and an upgrade: {stopped:?}");
+        self.run(&["systemctl", "start", "weaved"]).map(drop)
+    }
+
     /// Shuts the host down and boots it; Docker starts its container, and systemd starts weaved
     fn reboot(self) -> Result<Self> {
         self.machine.power_off()?;
@@ -232,25 +257,39 @@ impl Computer {
         Ok(())
     }
 
-    /// A removal keeps the state for the next installation, a purge keeps nothing
+    /// A removal keeps the state for the next installation, a purge keeps nothing; the state is on a full file system
     fn remove(&self, before: &Traces) -> Result<()> {
         self.run(&["docker", "rm", "--force", &self.container()])?;
         let attached = self.run(&["weavectl", "ps"])?;
+        self.machine.sh(MOUNT_STATE)?;
+        self.machine.sh("! cat /dev/zero >/var/lib/weave/filler")?;
         self.apt(&["remove", "weave"])?;
+        self.run(&["rm", "/var/lib/weave/filler"])?;
         self.run(&["test", "-e", "/var/lib/weave/weaved.redb"])?;
         self.apt(&["install", "/mnt/weave.deb"])?;
-        self.run(&["weavectl", "launch", "--no-docker"])?;
+        let unit = Unit::of(&self.machine)?;
+        ensure!(unit.is_running(), "after a new installation: {unit:?}");
         let again = self.run(&["weavectl", "ps"])?;
         ensure!(
             again == attached,
             "attached before: {attached}, and after a removal: {again}"
         );
         self.run(&["weavectl", "cni", "install"])?;
-        self.purge(before)
+        self.apt(&["remove", "weave"])?;
+        self.apt(&["purge", "weave"])?;
+        let state = self.run(&["ls", "-A", "/var/lib/weave"])?;
+        ensure!(state.is_empty(), "a purge left {state}");
+        self.machine.sh("umount /var/lib/weave && rmdir /var/lib/weave")?;
+        self.is_purged(before)
     }
 
     fn purge(&self, before: &Traces) -> Result<()> {
         self.apt(&["purge", "weave"])?;
+        self.is_purged(before)
+    }
+
+    fn is_purged(&self, before: &Traces) -> Result<()> {
+        self.run(&["test", "!", "-e", "/usr/lib/weave"])?;
         let plugins = self.run(&["find", "/opt", "-type", "l"])?;
         ensure!(plugins.is_empty(), "a purge left {plugins}");
         let after = Traces::of(&self.site, &self.machine)?;
