@@ -334,17 +334,8 @@ impl HostLeg {
             inner.revert(&state).await;
             return Err(error);
         }
-        if !inner
-            .dual_stack
-            .with_derived(wanted.keys())
-            .iter()
-            .any(IpNetwork::is_ipv6)
-        {
-            // The host would stay reachable by its link-local address.
-            let ipv6_off = vec![link::sysctl::ipv6_off(inner.device())];
-            if let Err(error) = inner.links.write_sysctls(ipv6_off).await {
-                log::warn!("cannot disable IPv6 on {}: {error}", inner.device());
-            }
+        if let Err(error) = inner.links.disable_unused_ipv6(inner.device()).await {
+            log::warn!("cannot disable IPv6 on {}: {error:#}", inner.device());
         }
         if wanted.is_empty() {
             // The next address must not be open to the sources of the last one.

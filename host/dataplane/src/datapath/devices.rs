@@ -5,7 +5,6 @@ use std::sync::atomic::Ordering;
 
 use anyhow::Context as _;
 use api::{ApiError, RepairKind};
-use ipnetwork::IpNetwork;
 use link::tap::{Tap, TapError};
 use link::{LinkKind, LinkState, Links, sysctl};
 use model::{IfName, Mac};
@@ -106,11 +105,15 @@ impl Datapath {
 
         // Before the devices are up, so that the host sends no router solicitations to the network.
         if thorough || is_new || is_new_tap {
-            let mut sysctls = host_sysctls(switch);
+            let mut sysctls = sysctl::endpoint(name);
             if tap_state.is_some() {
                 sysctls.extend(sysctl::port(tap));
             }
-            let written = links.write_sysctls(sysctls).await?;
+            let mut written = links.write_sysctls(sysctls).await?;
+            // Otherwise containers reach the host's programs by the link-local address that each device gets.
+            let ipv6 = links.disable_unused_ipv6(name).await?;
+            written.changed.extend(ipv6.changed);
+            written.warnings.extend(ipv6.warnings);
             for warning in written.warnings {
                 log::warn!("{warning}");
             }
@@ -218,54 +221,4 @@ async fn rename_back(links: &Links, index: u32, name: &IfName, kinds: &[LinkKind
         links.rename(index, name).await?;
     }
     Ok(is_renamed)
-}
-
-/// Returns the sysctls of the host's own interface on the network: the ARP settings of containers, and IPv6 only
-/// together with a configured address
-fn host_sysctls(device: &LinkState) -> Vec<sysctl::Sysctl> {
-    let mut sysctls = sysctl::endpoint(&device.name);
-    // Otherwise containers reach the host's programs by the link-local address that the kernel gives each device.
-    if !device.addresses.iter().any(is_configured_ipv6) {
-        sysctls.push(sysctl::ipv6_off(&device.name));
-    }
-    sysctls
-}
-
-fn is_configured_ipv6(address: &IpNetwork) -> bool {
-    match address {
-        IpNetwork::V4(_) => false,
-        IpNetwork::V6(address) => !address.ip().is_unicast_link_local(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use testkit::{on_a_host, run};
-
-    use super::*;
-
-    #[test]
-    #[cfg_attr(not(all(has_root, has_ipv6)), ignore = "needs root and IPv6")]
-    fn the_host_has_ipv6_on_the_network_only_with_a_configured_address() {
-        on_a_host(|links| async move {
-            let weave: IfName = "weave".parse().unwrap();
-            run("ip", &["link", "add", "weave", "type", "veth", "peer", "far"]);
-            for device in ["weave", "far"] {
-                run("ip", &["link", "set", device, "up"]);
-            }
-            let write_sysctls = async || {
-                let device = links.link(&weave).await.unwrap().unwrap();
-                links.write_sysctls(host_sysctls(&device)).await.unwrap();
-            };
-            let ipv6 = || run("ip", &["-6", "-o", "address", "show", "dev", "weave"]);
-            assert!(ipv6().contains("fe80:"), "the kernel adds a link-local address");
-            write_sysctls().await;
-            assert_eq!(ipv6(), "");
-
-            let given = "fd00::1/64".parse().unwrap();
-            assert!(links.add_address(&weave, given).await.unwrap());
-            write_sysctls().await;
-            assert!(ipv6().contains("fd00::1/64"), "the configured address stays");
-        });
-    }
 }

@@ -13,7 +13,7 @@ use rtnetlink::packet_route::address::{AddressHeaderFlags, AddressMessage};
 use rtnetlink::packet_route::link::{InfoBridge, LinkAttribute, LinkMessage, Prop};
 use rtnetlink::packet_route::nsid::{NsidAttribute, NsidMessage};
 use rtnetlink::{AddressMessageBuilder, LinkBridge, LinkBridgePort, LinkUnspec, LinkVeth};
-use tokio::sync::OnceCell;
+use tokio::sync::{Mutex, OnceCell};
 
 use crate::devices::sysctl::{self, Sysctl, Written};
 use crate::error::{EnsureError, NetlinkError, OpenError, Tolerant};
@@ -38,6 +38,8 @@ pub struct Links {
     netns: Arc<Netns>,
     /// Opened at its first use
     cache: Arc<OnceCell<Arc<Cache>>>,
+    /// Locked while IPv6 is switched on a device for the sake of its addresses
+    ipv6_switch: Arc<Mutex<()>>,
 }
 
 impl Links {
@@ -49,6 +51,7 @@ impl Links {
             rtnl,
             netns,
             cache: Arc::default(),
+            ipv6_switch: Arc::default(),
         })
     }
 
@@ -304,11 +307,31 @@ impl Links {
     /// overlay addresses prevents duplicates. IPv6 is enabled on the device if necessary.
     pub async fn add_address(&self, name: &IfName, address: IpNetwork) -> Result<bool, NetlinkError> {
         let index = self.existing(name).await?;
-        if address.is_ipv6() {
-            // If IPv6 stays disabled, the kernel rejects the address below.
-            let _refused_below = self.write_sysctls(sysctl::ipv6_endpoint(name)).await;
+        if address.is_ipv4() {
+            return self.add_address_at(index, address).await;
         }
+        let _switching = self.ipv6_switch.lock().await;
+        // If IPv6 stays disabled, the kernel rejects the address below.
+        let _refused_below = self.write_sysctls(sysctl::ipv6_endpoint(name)).await;
         self.add_address_at(index, address).await
+    }
+
+    /// Disables IPv6 on a device that has no IPv6 address but the link-local one, by which it would stay reachable
+    ///
+    /// The kernel then refuses new addresses and drops all present ones, so this waits for [`Self::add_address`].
+    pub async fn disable_unused_ipv6(&self, name: &IfName) -> anyhow::Result<Written> {
+        let is_configured = |address: &IpNetwork| match address {
+            IpNetwork::V4(_) => false,
+            IpNetwork::V6(address) => !address.ip().is_unicast_link_local(),
+        };
+        let _switching = self.ipv6_switch.lock().await;
+        let devices = self.devices().await?;
+        let is_unused =
+            |device: &LinkState| device.name == *name && !device.addresses.iter().any(is_configured);
+        if !devices.iter().any(is_unused) {
+            return Ok(Written::default());
+        }
+        Ok(self.write_sysctls(vec![sysctl::ipv6_off(name)]).await?)
     }
 
     /// Removes an address from a device; `false` if the device does not have it

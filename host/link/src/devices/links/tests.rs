@@ -193,3 +193,32 @@ fn changes_in_another_namespace_stay_there() {
         assert!(!run("ip", &["link"]).contains("br0"));
     });
 }
+
+#[test]
+#[cfg_attr(not(all(has_root, has_ipv6)), ignore = "needs root and IPv6")]
+fn ipv6_is_disabled_only_on_a_device_without_a_configured_address() {
+    with_test_host(|links| async move {
+        sh("ip link add weave up type veth peer far && ip link set far up");
+        let device = name("weave");
+        let address = "fd00::1/64".parse().unwrap();
+        let shown = || run("ip", &["-6", "-o", "address", "show", "dev", "weave"]);
+        // Each round lets the check begin at a later moment of the addition.
+        for delay in 0..100 {
+            links.disable_unused_ipv6(&device).await.unwrap();
+            assert_eq!(shown(), "");
+
+            let check = async {
+                let begun = std::time::Instant::now();
+                while begun.elapsed().as_micros() < delay * 5 {
+                    tokio::task::yield_now().await;
+                }
+                links.disable_unused_ipv6(&device).await
+            };
+            let (added, checked) = tokio::join!(links.add_address(&device, address), check);
+            checked.unwrap();
+            assert!(added.unwrap());
+            assert!(shown().contains("fd00::1/64"), "the configured address stays");
+            links.remove_address(&device, address).await.unwrap();
+        }
+    });
+}
