@@ -77,9 +77,7 @@ impl Attachments {
 
     /// Releases the kept addresses and labels of a container that was removed
     pub(crate) async fn forget(&self, id: &ContainerId) {
-        self.0
-            .kept_labels
-            .forget(&endpoints::Owner::Docker(id.clone()), &self.0.store);
+        self.0.labels.forget(&endpoints::Owner::Docker(id.clone()));
         self.0.network.release_kept(id).await;
     }
 

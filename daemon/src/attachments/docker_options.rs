@@ -6,15 +6,15 @@ use api::{AddressPair, ApiError, EndpointOptions, ErrorKind};
 use docker::memberships::GATEWAY_BRIDGE;
 use link::{LinkState, Links, NetnsRef};
 
-use super::error::store_error;
 use super::{Attachments, InterfaceId, Record, not_attached};
+use crate::registry::store_error;
 
 impl Attachments {
     /// Returns false if the MTU for the way out has found no interface, which Docker may have yet to add
     pub(crate) async fn set_options(&self, options: EndpointOptions) -> Result<bool, ApiError> {
         let id = InterfaceId::of(options.container);
         let sandbox = PathBuf::from(options.netns);
-        let guard = self.0.locks.interface(&id).await;
+        let guard = self.0.registry.locks.interface(&id).await;
         let before = self.record(&id).ok_or_else(|| not_attached(&id))?;
         let mut record = Record {
             docker_sandbox: options.serves_names.then(|| sandbox.clone()),
@@ -23,9 +23,14 @@ impl Attachments {
         if record.netns.is_none() {
             record.container_if = options.interface.unwrap_or(record.container_if);
             // The join stores it.
-            self.publish(&record);
+            self.0.registry.publish(&record);
         } else if record != before {
-            self.update(&record).wait().await.map_err(store_error)?;
+            self.0
+                .registry
+                .update(&record)
+                .wait()
+                .await
+                .map_err(store_error)?;
             self.converge(&record).await;
         }
         drop(guard);

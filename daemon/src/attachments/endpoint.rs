@@ -7,20 +7,18 @@ use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use api::ipv4_addresses;
 use api::{ApiError, Attached, Endpoint, EndpointRequest, ErrorKind, InterfaceNaming, JoinRequest};
 use control::KeepReason;
 use endpoints::LabelsByWriter;
 use endpoints::life_cycle::Event;
-use ipnetwork::IpNetwork;
 use link::{LinkEvent, LinkState, Links, Netns, NetnsRef, Watch};
 use model::{ContainerId, IfName};
 
 use super::addresses::kept_addresses;
 use super::ensure::{InterfaceSpec, Purpose};
 use super::error::{done_but, netns_error};
-use super::locks::Key;
 use super::{Attachments, InterfaceId, Record, not_attached, text};
+use crate::registry::Key;
 
 /// Time limit for the runtime to name an interface after the move
 const MOVE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -31,7 +29,7 @@ impl Attachments {
     /// Allocates the addresses for [`Self::create_endpoint`], which then needs no other host
     pub(crate) async fn prepare_endpoint(&self, request: EndpointRequest) -> Result<(), ApiError> {
         let id = InterfaceId::of(request.container);
-        let _guard = self.0.locks.interface(&id).await;
+        let _guard = self.0.registry.locks.interface(&id).await;
         if self.record(&id).is_none() {
             let allocation = self.allocate(&id, &request.addresses).await?;
             let record = Record {
@@ -58,7 +56,7 @@ impl Attachments {
         if let Some(name) = &request.name {
             inner.network.check_name(name).await?;
         }
-        let _guard = inner.locks.interface(&id).await;
+        let _guard = inner.registry.locks.interface(&id).await;
         self.handle(&id, Event::Create).await?;
         let allocation = self.allocate(&id, &request.addresses).await?;
         let mut record = Record {
@@ -70,7 +68,9 @@ impl Attachments {
             ..Record::new(id.clone())
         };
         record.derive_ipv6(self.0.dual_stack.prefix());
-        self.relabel(&mut record, &self.take_ahead(&id.container));
+        self.0
+            .labels
+            .relabel(&mut record, &self.0.labels.take_ahead(&id.container));
         let spec = InterfaceSpec::of(&record);
         if let Err(error) = self.connect(&mut record, spec).await {
             self.revert(&id, &allocation).await;
@@ -82,7 +82,7 @@ impl Attachments {
             .network
             .release_with_names(&id.key(), &allocation.previous, &record.addresses)
             .await;
-        self.add_name(&id, record.name, &record.addresses).await;
+        self.0.names.add(&id, record.name, &record.addresses).await;
         Ok(Endpoint {
             interface: link::pending_end(&id.container, &id.name),
             container: id.container,
@@ -105,7 +105,7 @@ impl Attachments {
         // The interface stays unlocked during the wait.
         let (inside, found) = self.wait_for_move(&waiting, &opened, &reference).await?;
         let keys = [Key::Namespace(inside.netns().id()), Key::Interface(id.clone())];
-        let guard = inner.locks.lock(keys.into()).await;
+        let guard = inner.registry.locks.lock(keys.into()).await;
         self.handle(&id, Event::Join).await?;
         let record = self.record(&id).filter(|record| record.mac == waiting.mac);
         let mut record = record.ok_or_else(|| not_attached(&id))?;
@@ -129,7 +129,7 @@ impl Attachments {
         };
         let spec = InterfaceSpec::of(&record);
         let change = self.ensure(&mut record, spec, Purpose::Join).await?;
-        let written = self.update(&record);
+        let written = self.0.registry.update(&record);
         drop(guard);
         let done = format!("container {id} has {} by {found}", text(&record.addresses));
         // After an error, the runtime removes the endpoint.
@@ -207,10 +207,10 @@ impl Attachments {
     /// Leaves an interface to its runtime, which sets it down before it moves it back to the host
     pub(crate) async fn withdraw_endpoint(&self, container: ContainerId) -> Result<(), ApiError> {
         let id = InterfaceId::of(container);
-        let _guard = self.0.locks.interface(&id).await;
+        let _guard = self.0.registry.locks.interface(&id).await;
         self.handle(&id, Event::Withdraw).await?;
         let record = self.record(&id).ok_or_else(|| not_attached(&id))?;
-        self.publish(&Record {
+        self.0.registry.publish(&Record {
             netns: None,
             location: None,
             ..record
@@ -221,36 +221,17 @@ impl Attachments {
     /// Removes an interface, if it exists, wherever its other end is
     pub(crate) async fn delete_endpoint(&self, container: &ContainerId) -> Result<(), ApiError> {
         let id = InterfaceId::of(container.clone());
-        let _guard = self.0.locks.interface(&id).await;
+        let _guard = self.0.registry.locks.interface(&id).await;
         self.handle(&id, Event::Remove).await.map(drop)
     }
 
     /// Releases the addresses of a container without an interface
     pub(crate) async fn release(&self, container: &ContainerId) {
         let id = InterfaceId::of(container.clone());
-        let _guard = self.0.locks.interface(&id).await;
+        let _guard = self.0.registry.locks.interface(&id).await;
         if self.record(&id).is_none() {
             self.0.network.release(container, None).await;
         }
-    }
-
-    /// Adds a DNS name for addresses of a container; returns a warning if that fails
-    pub(super) async fn add_name(
-        &self,
-        id: &InterfaceId,
-        name: Option<String>,
-        addresses: &[IpNetwork],
-    ) -> Option<String> {
-        let name = name?;
-        let named = self
-            .0
-            .network
-            .add_name(name, id.key(), ipv4_addresses(addresses))
-            .await;
-        let error = named.err().filter(|error| error.kind != ErrorKind::NotReady)?;
-        let warning = format!("cannot add a DNS name for container {id}: {}", error.message);
-        log::warn!("{warning}");
-        Some(warning)
     }
 }
 

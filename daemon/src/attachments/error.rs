@@ -11,10 +11,6 @@ fn line(error: impl Into<anyhow::Error>) -> String {
     format!("{:#}", error.into())
 }
 
-pub(super) fn store_error(error: StoreError) -> ApiError {
-    ApiError::new(ErrorKind::Internal, line(error))
-}
-
 /// Returns the error for a completed change that is not on disk
 pub(super) fn done_but(done: &str, after_a_restart: &str, error: StoreError) -> ApiError {
     let text = format!(

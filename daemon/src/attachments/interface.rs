@@ -7,8 +7,8 @@ use link::{History, NetnsRef, Route};
 
 use super::ensure::{EnsureError, InterfaceSpec};
 use super::error::netns_error;
-use super::locks::Key;
 use super::{Attachments, InterfaceId, Record, text};
+use crate::registry::Key;
 
 impl Attachments {
     /// Returns an error for a request that cannot succeed, before anything is changed for it
@@ -37,14 +37,14 @@ impl Attachments {
         request: InterfaceRequest,
         netns: link::NetnsId,
         network: Option<&api::NetworkSpec>,
-        pod: Option<api::PodDescription>,
+        pod_labels: Option<api::Labels>,
     ) -> Result<(Interface, Vec<String>), ApiError> {
         let id = InterfaceId {
             container: request.container,
             name: request.interface,
         };
         let keys = [Key::Namespace(netns), Key::Interface(id.clone())];
-        let guard = self.0.locks.lock(keys.into()).await;
+        let guard = self.0.registry.locks.lock(keys.into()).await;
         let is_there = self.record(&id).is_some_and(|record| record.is_in(netns));
         self.handle(&id, Event::Add { is_there }).await?;
         let allocation = self.allocate(&id, &request.addresses).await?;
@@ -58,6 +58,7 @@ impl Attachments {
             network: Some(request.network),
             pod: request.pod,
             pod_uid: request.pod_uid,
+            pod_labels,
             labels: LabelsByWriter::new(request.awaits_labels),
             routes: request.routes,
             hairpin: request.hairpin,
@@ -65,8 +66,9 @@ impl Attachments {
             ..Record::new(id.clone())
         };
         record.derive_ipv6(self.0.dual_stack.prefix());
-        record.pod_labels = self.pod_labels(&record, pod);
-        self.relabel(&mut record, &self.take_ahead(&id.container));
+        self.0
+            .labels
+            .relabel(&mut record, &self.0.labels.take_ahead(&id.container));
         let mut spec = InterfaceSpec::of(&record);
         spec.mac = request.mac;
         if let Err(error) = self.connect(&mut record, spec).await {
@@ -76,9 +78,14 @@ impl Attachments {
         log::info!("container {id} has {} by {}", text(&record.addresses), id.name);
         let mut warnings = Vec::new();
         for name in &request.names {
-            warnings.extend(self.add_name(&id, Some(name.clone()), &record.addresses).await);
+            warnings.extend(self.0.names.add(&id, Some(name.clone()), &record.addresses).await);
         }
-        if let Err(error) = self.store_names_of(&id, !request.names.is_empty(), guard).await {
+        if let Err(error) = self
+            .0
+            .names
+            .store_locked(&id, !request.names.is_empty(), guard)
+            .await
+        {
             warnings.push(format!(
                 "container {id} may lose names after a restart: {}",
                 error.message
@@ -91,7 +98,7 @@ impl Attachments {
     /// Removes an interface, if it exists
     pub(crate) async fn remove_interface(&self, interface: InterfaceRef) -> Result<(), ApiError> {
         let id = InterfaceId::from(interface);
-        let _guard = self.0.locks.interface(&id).await;
+        let _guard = self.0.registry.locks.interface(&id).await;
         if self.record(&id).is_none() {
             // Its addresses may wait since a reboot. Runtimes also remove an interface whose start has failed.
             self.0.network.release_kept_after(&id.key(), self.0.hold).await;
@@ -111,7 +118,7 @@ impl Attachments {
     /// Returns an interface with the routes that the kernel has, or its first fault
     pub(crate) async fn check_interface(&self, interface: InterfaceRef) -> Result<Interface, ApiError> {
         let id = InterfaceId::from(interface);
-        let _guard = self.0.locks.interface(&id).await;
+        let _guard = self.0.registry.locks.interface(&id).await;
         let mut record = self.record(&id).ok_or_else(|| unknown(&id))?;
         let mut spec = InterfaceSpec::of(&record);
         spec.mac = Some(record.mac);

@@ -55,7 +55,7 @@ impl Attachments {
                 after.drop_derived();
             }
         }
-        self.update(&after).later();
+        self.0.registry.update(&after).later();
         Some(after)
     }
 }

@@ -6,26 +6,14 @@
 
 mod abandoned;
 mod addresses;
-mod alias;
 mod awaited;
-mod container;
 mod docker_options;
 mod endpoint;
 mod ensure;
 mod error;
-mod inherited_labels;
 mod interface;
 mod ipv6;
-mod kept_labels;
-mod labels;
-mod locks;
-mod naming;
 mod nested_subnets;
-mod pod_descriptions;
-mod pod_lookups;
-mod podman_names;
-mod pods;
-mod record;
 mod repair;
 mod reservations;
 #[cfg(test)]
@@ -50,29 +38,25 @@ use endpoints::{InterfaceId, Record, Records};
 use futures_util::future::BoxFuture;
 use ipnetwork::IpNetwork;
 use link::{Detach, DetachStep, Links, NetnsRef};
-use model::ContainerId;
 use overlay::steering::HostDirectory;
-use store::{Store, Written};
+use store::Store;
 use tokio::sync::{Semaphore, watch};
 
 use self::addresses::kept_addresses;
-pub(crate) use self::container::container_id;
-use self::container::{container, default_name};
 use self::ensure::{InterfaceSpec, Purpose};
-use self::error::{detach_error, done_but, netns_error, store_error};
-pub(crate) use self::inherited_labels::inherit_labels;
-use self::kept_labels::KeptLabels;
-use self::locks::{Guard, Key, Locks};
-pub(crate) use self::podman_names::PODMAN_PREFIX;
-pub(crate) use self::record::is_running;
+use self::error::{detach_error, done_but, netns_error};
 pub(crate) use self::repair::Scope;
-use self::transitions::not_attached;
 pub(crate) use self::unrecorded::{correct_records, is_assigned};
 use crate::addresses::address_pool::refuse_routed;
 use crate::driver::control_client::ControlClient;
 use crate::dual_stack::DualStack;
+use crate::labels::ContainerLabels;
+use crate::names::Names;
 use crate::namespaces::stale_connections::StaleConnections;
 use crate::namespaces::{Cause, Depth, Failure, Namespaces};
+use crate::registry::container::{container, default_name};
+use crate::registry::record::{self, is_running};
+use crate::registry::{Guard, Key, Registry, alias, interface_of, not_attached, store_error, text};
 
 /// Number of interfaces that are set up at once; each takes a thread and some descriptors
 const PARALLEL_SETUPS: usize = 16;
@@ -92,9 +76,9 @@ struct Inner {
     hold: Duration,
     namespaces: Namespaces,
     dual_stack: DualStack,
-    /// Only the task with the lock of an interface changes its record; readers take snapshots
-    records: watch::Sender<Arc<Records>>,
-    locks: Locks,
+    registry: Arc<Registry>,
+    labels: Arc<ContainerLabels>,
+    names: Names,
     kernel_work: Semaphore,
     /// Number of the next MAC address in the block of this host
     next_mac: AtomicU32,
@@ -102,15 +86,12 @@ struct Inner {
     /// Addresses of the containers that had ended when this run began
     kept_at_start: Vec<KeptAddress>,
     admission: Box<dyn Admission>,
-    labels_ahead: Mutex<labels::Ahead>,
-    kept_labels: KeptLabels,
     stale_connections: StaleConnections,
-    pods: pod_descriptions::PodDescriptions,
     /// The last announcement that was sent for each reserved address
     announced: Mutex<std::collections::BTreeMap<std::net::Ipv4Addr, u64>>,
 }
 
-/// The settings of all interfaces
+/// The settings of all interfaces, and the parts that complete a new one
 #[derive(Debug)]
 pub(crate) struct Settings {
     pub(crate) mtu: u16,
@@ -118,12 +99,14 @@ pub(crate) struct Settings {
     pub(crate) hold: Duration,
     pub(crate) namespaces: Namespaces,
     pub(crate) dual_stack: DualStack,
+    pub(crate) labels: Arc<ContainerLabels>,
+    pub(crate) names: Names,
 }
 
-/// The readers of the records, and the signs by which a request knows that they have followed
+/// The records, and the signs by which a request knows that their readers have followed
 #[derive(Debug)]
 pub(crate) struct Subscribers {
-    pub(crate) records: watch::Sender<Arc<Records>>,
+    pub(crate) registry: Arc<Registry>,
     pub(crate) admission: Box<dyn Admission>,
     /// Tells which MAC addresses of this host are in use elsewhere
     pub(crate) hosts: watch::Receiver<Arc<HostDirectory>>,
@@ -153,8 +136,9 @@ impl Attachments {
             hold,
             namespaces,
             dual_stack,
+            labels,
+            names,
         } = settings;
-        let kept_labels = KeptLabels::read(&store)?;
         let mut records = Vec::new();
         let mut gone = Vec::new();
         for record in store.attachments::<Record>()? {
@@ -196,10 +180,9 @@ impl Attachments {
             .iter()
             .flat_map(|record| kept_addresses(record, KeepReason::Ended(hold)));
         let kept_at_start = awaited.into_iter().map(KeptAddress::from).chain(ended).collect();
-        subscribers.records.send_replace(Arc::new(records));
+        subscribers.registry.restore(records);
         namespaces.adopt_containers().await;
         Ok(Self(Arc::new(Inner {
-            pods: pod_descriptions::PodDescriptions::open(&store)?,
             announced: Mutex::default(),
             links,
             datapath,
@@ -210,15 +193,14 @@ impl Attachments {
             namespaces,
             stale_connections: StaleConnections::start(dual_stack.subscribe()),
             dual_stack,
-            records: subscribers.records,
-            locks: Locks::default(),
+            registry: subscribers.registry,
+            labels,
+            names,
             kernel_work: Semaphore::new(PARALLEL_SETUPS),
             next_mac: AtomicU32::new(rand::random()),
             kept_at_start,
             admission: subscribers.admission,
             hosts: subscribers.hosts,
-            labels_ahead: Mutex::default(),
-            kept_labels,
         })))
     }
 
@@ -233,7 +215,7 @@ impl Attachments {
         let inner = &*self.0;
         let (reference, id) = container(&request.container)?;
         let id = InterfaceId::of(request.id.unwrap_or(id));
-        let relabeling = self.take_ahead(&id.container);
+        let relabeling = self.0.labels.take_ahead(&id.container);
         if !request.force {
             self.refuse_routed(&request.addresses).await?;
         }
@@ -264,7 +246,7 @@ impl Attachments {
         let added = self.derive_for(&mut record, &granted);
         record.multicast_route |= request.multicast_route;
         record.name = name.clone().or(record.name);
-        self.relabel(&mut record, &relabeling);
+        self.0.labels.relabel(&mut record, &relabeling);
         // Earlier addresses are not required: the owner of the container may have moved them.
         let spec = InterfaceSpec {
             netns: Some(reference),
@@ -278,10 +260,15 @@ impl Attachments {
             return Err(error);
         }
         log::info!("container {id} attached with {}", text(&record.addresses));
-        let warnings = Vec::from_iter(self.add_name(&id, name, &granted).await);
+        let warnings = Vec::from_iter(self.0.names.add(&id, name, &granted).await);
         // The addresses of an earlier request keep their names.
 
-        if let Err(error) = self.store_names_of(&id, has_others || had_name, guard).await {
+        if let Err(error) = self
+            .0
+            .names
+            .store_locked(&id, has_others || had_name, guard)
+            .await
+        {
             log::error!("container {id} may lose names after a restart: {}", error.message);
         }
         Ok(Attached {
@@ -311,7 +298,7 @@ impl Attachments {
             let known = known_as();
             let mut keys = BTreeSet::from([Key::Interface(known.clone())]);
             keys.extend(netns.map(Key::Namespace));
-            let guard = self.0.locks.lock(keys).await;
+            let guard = self.0.registry.locks.lock(keys).await;
             // An interface may have come or gone during the wait.
             if known_as() == known {
                 return (known, guard);
@@ -328,7 +315,7 @@ impl Attachments {
             .map(IpNetwork::ip)
             .map(Key::Address)
             .collect();
-        let _addresses = inner.locks.lock(keys).await;
+        let _addresses = inner.registry.locks.lock(keys).await;
         refuse_taken(&self.records(), &record.id, &spec.addresses)?;
         inner.admission.started().await;
         self.note_reserved(record)?;
@@ -344,10 +331,13 @@ impl Attachments {
             return Err(store_error(error));
         }
         let before = self.record(&record.id);
-        self.publish(record);
+        self.0.registry.publish(record);
         if let Err(error) = self.put_into_force(record).await {
             before
-                .map_or_else(|| self.remove(record), |before| self.update(&before))
+                .map_or_else(
+                    || self.0.registry.remove(record),
+                    |before| self.0.registry.update(&before),
+                )
                 .later();
             self.undo(record, change).await;
             return Err(error);
@@ -360,7 +350,7 @@ impl Attachments {
                 .await;
             let _otherwise_repaired = inner.links.ensure_up(&record.host_if).await;
         }
-        self.keep_labels(record);
+        self.0.labels.keep(record);
         // Before the names, so that no resolver remembers that they have no IPv6 address.
         inner.dual_stack.publish().await;
         change.announce(record, change.added()).await;
@@ -371,7 +361,7 @@ impl Attachments {
     }
 
     /// Returns once the policies and the wanted state of the container are in force for a published record
-    async fn put_into_force(&self, record: &Record) -> Result<(), ApiError> {
+    pub(crate) async fn put_into_force(&self, record: &Record) -> Result<(), ApiError> {
         self.0.admission.admit(record).await?;
         let mut failures = self.await_routes(record).await?;
         failures.extend(self.converge(record).await);
@@ -409,7 +399,7 @@ impl Attachments {
     pub(crate) async fn detach(&self, request: DetachRequest) -> Result<Detached, ApiError> {
         let inner = &*self.0;
         let (reference, id) = container(&request.container)?;
-        let (id, guard) = self.lock_in(&reference, self.interface_of(id)).await;
+        let (id, guard) = self.lock_in(&reference, interface_of(&self.records(), id)).await;
         self.handle(&id, Event::Detach).await?;
         let mut record = self.record(&id).ok_or_else(|| not_attached(&id))?;
         inner.dual_stack.refuse_derived(&request.addresses)?;
@@ -462,12 +452,12 @@ impl Attachments {
             drop(guard);
             (erased.unwrap_or_else(|| inner.store.written()), Ok(()))
         } else {
-            let written = self.update(&record);
+            let written = self.0.registry.update(&record);
             inner
                 .network
                 .release_with_names(&id.key(), &detached.removed, &record.addresses)
                 .await;
-            (written, self.store_names_of(&id, false, guard).await)
+            (written, self.0.names.store_locked(&id, false, guard).await)
         };
         self.converge(&record).await;
         log::info!("container {id} detached from {}", text(&detached.removed));
@@ -504,44 +494,11 @@ impl Attachments {
 
     /// Returns a snapshot of all records
     fn records(&self) -> Arc<Records> {
-        Arc::clone(&self.0.records.borrow())
+        self.0.registry.records()
     }
 
     fn record(&self, id: &InterfaceId) -> Option<Record> {
-        self.0.records.borrow().get(id).cloned()
-    }
-
-    /// Returns `ethwe` of a container, or else its first interface, or the one with this [key](InterfaceId::key)
-    fn interface_of(&self, container: ContainerId) -> InterfaceId {
-        let (usual, records) = (InterfaceId::of(container), self.records());
-        let is_it = |id: &&InterfaceId| id.container == usual.container || id.key() == usual.container;
-        let mut ids = records.iter().map(|record| &record.id);
-        let found = records.get(&usual).is_none().then(|| ids.find(is_it));
-        found.flatten().cloned().unwrap_or(usual)
-    }
-
-    /// Shows a record to readers
-    fn publish(&self, record: &Record) {
-        self.0
-            .records
-            .send_modify(|records| Arc::make_mut(records).insert(record.clone()));
-    }
-
-    /// Stores a record, and shows it to readers before it is on disk
-    fn update(&self, record: &Record) -> Written {
-        // The store comes first, so that the disk never has two records with one address.
-        let written = record::write(record, &self.0.store);
-        self.publish(record);
-        written
-    }
-
-    /// Removes a record, in the same order
-    fn remove(&self, record: &Record) -> Written {
-        let written = record::erase(record, &self.0.store);
-        self.0
-            .records
-            .send_modify(|records| Arc::make_mut(records).remove(&record.id));
-        written
+        self.0.registry.record(id)
     }
 }
 
@@ -575,13 +532,4 @@ fn refuse_moved(record: &Record, addresses: &[IpNetwork], steps: &[DetachStep]) 
          container without naming addresses"
     );
     Err(ApiError::new(ErrorKind::Conflict, text))
-}
-
-fn text(addresses: &[IpNetwork]) -> String {
-    let all: Vec<String> = addresses.iter().map(ToString::to_string).collect();
-    if all.is_empty() {
-        "no address".to_owned()
-    } else {
-        all.join(" ")
-    }
 }

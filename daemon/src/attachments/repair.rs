@@ -13,8 +13,8 @@ use model::{IfName, Mac};
 use service::repairs::Repairs;
 
 use super::ensure::{Change, EnsureError, InterfaceSpec, Purpose};
-use super::locks::Key;
 use super::{Attachments, Record, alias, record, text};
+use crate::registry::Key;
 
 /// Time for which a check waits for the change of an interface, which may wait for other hosts or the disk
 pub(super) const LOCK_TIMEOUT: Duration = Duration::from_millis(100);
@@ -67,7 +67,7 @@ impl Attachments {
                     continue;
                 }
             }
-            let locked = tokio::time::timeout(LOCK_TIMEOUT, inner.locks.interface(&record.id));
+            let locked = tokio::time::timeout(LOCK_TIMEOUT, inner.registry.locks.interface(&record.id));
             let Ok(_guard) = locked.await else {
                 is_complete = false;
                 continue;
@@ -91,16 +91,22 @@ impl Attachments {
     /// Handles the removal of a device, which may have belonged to a container that ended
     pub(crate) async fn device_removed(&self, name: &IfName, repairs: &Repairs) {
         // An interface has its lock before its device, and its record only later.
-        let locked = self.0.locks.keys().into_iter().find_map(|key| match key {
-            Key::Interface(id) => (id.host_end() == *name).then_some(id),
-            Key::Namespace(_) | Key::Address(_) => None,
-        });
+        let locked = self
+            .0
+            .registry
+            .locks
+            .keys()
+            .into_iter()
+            .find_map(|key| match key {
+                Key::Interface(id) => (id.host_end() == *name).then_some(id),
+                Key::Namespace(_) | Key::Address(_) => None,
+            });
         let has_it = |record: &Record| record.host_if == *name;
         let recorded = self.records().iter().find(|record| has_it(record)).cloned();
         let Some(id) = recorded.map(|record| record.id).or(locked) else {
             return;
         };
-        let _guard = self.0.locks.interface(&id).await;
+        let _guard = self.0.registry.locks.interface(&id).await;
         if let Some(record) = self.record(&id).filter(has_it) {
             self.restore_or_remove(&record, repairs).await;
         }
@@ -248,9 +254,9 @@ impl Attachments {
             ..record.clone()
         };
         if stored(&record) != stored(before) {
-            self.update(&record).later();
+            self.0.registry.update(&record).later();
         } else if record != *before {
-            self.publish(&record);
+            self.0.registry.publish(&record);
         }
         Ok(())
     }

@@ -80,7 +80,7 @@ impl Attachments {
         }
         self.0
             .network
-            .select_for_routes(self.0.records.subscribe())
+            .select_for_routes(self.0.registry.subscribe())
             .await?;
         let mut versions = namespaces.sources().floating.clone();
         let confirmed = versions.wait_for(|floating| {
@@ -106,7 +106,7 @@ impl Attachments {
             if is_settled(record, &floating) {
                 self.announce_reserved(record, &floating).await;
             } else if let Ok(_guard) =
-                tokio::time::timeout(LOCK_TIMEOUT, self.0.locks.interface(&record.id)).await
+                tokio::time::timeout(LOCK_TIMEOUT, self.0.registry.locks.interface(&record.id)).await
             {
                 if let Some(record) = self.record(&record.id) {
                     is_complete &= self.settle(record).await;
@@ -147,7 +147,7 @@ impl Attachments {
             record.reserved.extend(is_new.then(|| address.ip()));
         }
         record.is_muted |= self.check_holder(&record).is_err();
-        self.update(&record).later();
+        self.0.registry.update(&record).later();
         if !record.is_muted {
             return true;
         }

@@ -460,19 +460,22 @@ impl Host {
             mac: datapath.mac().await.unwrap(),
             tables: netfilter::tables::Tables::new("weave".parse().unwrap(), repairs.clone()),
         };
+        let registry = Registry::new(links.clone(), Arc::clone(&store), records);
         let attachments = Attachments::open(
             links.clone(),
             datapath.clone(),
             Arc::clone(&store),
-            network,
+            network.clone(),
             Settings {
                 mtu: 1400,
                 hold: Duration::ZERO,
                 namespaces: Namespaces::new(sources, links.clone(), repairs.clone()),
                 dual_stack,
+                labels: ContainerLabels::open(Arc::clone(&registry)).unwrap(),
+                names: Names::new(Arc::clone(&registry), network),
             },
             Subscribers {
-                records,
+                registry,
                 admission: Box::new(WithoutPolicies),
                 hosts: watch::Sender::default().subscribe(),
             },

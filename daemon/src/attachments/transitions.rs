@@ -4,7 +4,7 @@ use api::{ApiError, ErrorKind};
 use endpoints::life_cycle::{Ending, Event, Phase, Refusal};
 use store::Written;
 
-use super::{Attachments, InterfaceId, Record};
+use super::{Attachments, InterfaceId, Record, not_attached};
 
 /// Result of an event
 #[derive(Debug)]
@@ -43,9 +43,9 @@ impl Attachments {
                 && let Some(owner) = record.owner()
                 && self.is_last_of_its_owner(record)
             {
-                self.0.kept_labels.forget(&owner, &self.0.store);
+                self.0.labels.forget(&owner);
             }
-            erased = Some(self.remove(record));
+            erased = Some(self.0.registry.remove(record));
             match ending {
                 Ending::Hold => self.end(record).await,
                 Ending::Release => self.0.network.forget(&id.key()).await,
@@ -76,13 +76,9 @@ impl Attachments {
     }
 }
 
-pub(super) fn not_attached(id: &InterfaceId) -> ApiError {
-    refused(id, Refusal::NotAttached)
-}
-
 fn refused(id: &InterfaceId, refusal: Refusal) -> ApiError {
     match refusal {
-        Refusal::NotAttached => ApiError::new(ErrorKind::NotFound, format!("container {id} {refusal}")),
+        Refusal::NotAttached => not_attached(id),
         Refusal::NotStarted | Refusal::Muted => {
             ApiError::new(ErrorKind::Conflict, format!("container {id} {refusal}"))
         }

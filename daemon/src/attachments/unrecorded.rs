@@ -16,9 +16,9 @@ use link::{LinkKind, LinkState, Links, NetnsRef};
 use model::IfName;
 use store::Store;
 
-use super::container::{container, default_name};
-use super::kept_labels::KeptLabels;
 use super::{InterfaceId, Record, Records, alias, record};
+use crate::labels::KeptLabels;
+use crate::registry::container::{container, default_name};
 
 /// Directory with the names of `ip netns`
 const NAMED: &str = "/run/netns";

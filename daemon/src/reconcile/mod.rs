@@ -22,11 +22,12 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::addresses::address_pool;
-use crate::attachments::{Attachments, Scope, is_running};
+use crate::attachments::{Attachments, Scope};
 use crate::host_leg::HostLeg;
 use crate::namespaces::{self, Depth, Namespaces};
 use crate::reconcile::big_tcp::PacketSizer;
 use crate::reconcile::host_routes::HostRoutes;
+use crate::registry::record::is_running;
 
 /// Delay after a change, because changes come in bursts
 const BURST_DELAY: Duration = Duration::from_millis(50);

@@ -14,9 +14,9 @@ use std::time::Duration;
 
 use api::{
     AddressSpec, ApiError, ContainerRequest, DockerCalls, ErrorKind, ExposeRequest, Exposed, FullStatus,
-    HOLDER_PREFIX, Health, Hidden, HideRequest, IpamStatus, NameEntry, NameRequest, PasswordChanged,
-    PasswordRequest, PeersPage, RemovePeersRequest, RemovedPeer, Report, ReserveRequest, Stopping,
-    ipv4_addresses,
+    HOLDER_PREFIX, Health, Hidden, HideRequest, IpamStatus, LabelChange, LabelRequest, LabelWriter,
+    NameEntry, NameRequest, PasswordChanged, PasswordRequest, PeersPage, RemovePeersRequest, RemovedPeer,
+    Report, ReserveRequest, Stopping, ipv4_addresses,
 };
 use control::MeshRequest;
 use diagnosis::Tracer;
@@ -26,7 +26,6 @@ use ipnetwork::IpNetwork;
 use link::KernelDrops;
 use model::{ContainerId, NetworkName};
 use netfilter::filter::InForce;
-use prometheus_client::registry::Registry;
 use store::Store;
 use zeroize::Zeroizing;
 
@@ -36,7 +35,11 @@ use crate::credentials::password::PasswordError;
 use crate::driver::control_client::ControlClient;
 use crate::driver::control_task::durable;
 use crate::host_leg::{HostLeg, host_container};
+use crate::labels::ContainerLabels;
+use crate::names::{Names, requests};
+use crate::pods::Pods;
 use crate::process::shutdown::{Ending, Shutdown};
+use crate::registry::{Registry, store_error};
 use crate::routes::latency::Latencies;
 use crate::routes::metrics;
 use crate::status::Reporter;
@@ -50,6 +53,10 @@ pub(crate) struct App {
     pub(crate) network_name: NetworkName,
     /// Attached containers
     pub(crate) attachments: Attachments,
+    pub(crate) registry: Arc<Registry>,
+    pub(crate) pods: Arc<Pods>,
+    pub(crate) labels: Arc<ContainerLabels>,
+    pub(crate) names: Names,
     /// Addresses of this host on the network
     pub(crate) host_leg: HostLeg,
     pub(crate) routers: crate::routers::Routers,
@@ -82,7 +89,7 @@ impl App {
     pub(crate) async fn status(&self) -> Result<FullStatus, ApiError> {
         let full = self.reporter.full_status().await?;
         let mut found = Vec::from_iter(full.found().cloned());
-        found.extend(self.attachments.unmet_annotations());
+        found.extend(self.pods.unmet_annotations());
         let mut status = full.report;
         let records = self.reporter.endpoints.borrow().clone();
         let problems = found.iter_mut();
@@ -99,6 +106,23 @@ impl App {
     pub(crate) async fn forget_container(&self, request: ContainerRequest) -> Result<(), ApiError> {
         self.attachments.forget(&request.container).await;
         self.stored().await
+    }
+
+    /// Like [`Self::change_labels`], for a runtime
+    pub(crate) async fn set_labels(&self, request: LabelRequest) -> Result<(), ApiError> {
+        let mut change = LabelChange::new(request.container, LabelWriter::Runtime, Some(request.labels));
+        change.ahead = request.ahead;
+        self.change_labels(change).await
+    }
+
+    /// Replaces the labels of one writer; returns when they are stored and in force
+    pub(crate) async fn change_labels(&self, change: LabelChange) -> Result<(), ApiError> {
+        for (record, written) in self.labels.change(change).await? {
+            let (admitted, stored) = tokio::join!(self.attachments.put_into_force(&record), written.wait());
+            admitted?;
+            stored.map_err(store_error)?;
+        }
+        Ok(())
     }
 
     /// Allocates an address for a later interface
@@ -185,7 +209,7 @@ impl App {
                 Err(error) => warnings.push(format!("the addresses have no name: {}", error.message)),
             }
         }
-        let named = self.attachments.store_names(&host).await;
+        let named = self.names.store(&host).await;
         warnings.extend(named.err().map(|error| error.message));
         warnings.extend(
             self.rules_in_force
@@ -297,13 +321,13 @@ impl App {
     }
 
     pub(crate) async fn add_names(&self, request: NameRequest) -> Result<Vec<NameEntry>, ApiError> {
-        let named = self.attachments.named(&request)?;
+        let named = requests::named(&self.registry.records(), &request)?;
         let container = named.container.clone();
         let added = self
             .control
             .add_name(named.name, named.container, named.addresses)
             .await?;
-        let remembered = self.attachments.store_names(&container).await;
+        let remembered = self.names.store(&container).await;
         remembered.map_err(|error| {
             let text = format!("the name was added, but a restart may lose it: {}", error.message);
             ApiError::new(error.kind, text)
@@ -312,13 +336,13 @@ impl App {
     }
 
     pub(crate) async fn remove_names(&self, request: NameRequest) -> Result<usize, ApiError> {
-        let (container, filters) = self.attachments.filters(&request)?;
+        let (container, filters) = requests::filters(&self.registry.records(), &request)?;
         let mut removed = 0;
         for filter in filters {
             removed += self.control.remove_names(filter).await?;
         }
         // Once for all addresses: this writes all names of the container.
-        let remembered = self.attachments.store_names(&container).await;
+        let remembered = self.names.store(&container).await;
         remembered.map_err(|error| {
             let text = format!(
                 "the name was removed, but a restart may restore it: {}",
@@ -366,7 +390,10 @@ impl App {
     }
 
     /// Returns the metrics
-    pub(crate) async fn metrics(&self, dialect: metrics::Dialect) -> anyhow::Result<Registry> {
+    pub(crate) async fn metrics(
+        &self,
+        dialect: metrics::Dialect,
+    ) -> anyhow::Result<prometheus_client::registry::Registry> {
         let status = self.reporter.full_status().await?;
         let (connections, kernel_share) = self.reporter.connections_and_share().await?;
         let dns = self.reporter.dns.as_ref().map(View::counters);

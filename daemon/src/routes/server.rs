@@ -109,7 +109,7 @@ fn router(app: App) -> Router {
         },
         DISMISS_AGENT => |app, request| app.reporter.agents.dismiss(request.agent).await,
         COMPARE_CONTAINERS => |app, list| {
-            app.attachments.recognize_pods(&list).await;
+            app.pods.recognize(&list).await;
             app.reporter.compare_containers(list).await
         },
         FAILED_START => |app, failed| {
@@ -175,12 +175,12 @@ fn router(app: App) -> Router {
         RELEASE_RESERVATION => |app, request| app.release_reservation(request.name).await,
         MUTED_INTERFACES => |app, ()| Ok(app.attachments.muted()),
         DESCRIBE_PODS => |app, pods| {
-            app.attachments.describe_pods(pods).await;
+            app.pods.describe(pods).await;
             Ok(())
         },
         AWAIT_POD_LOOKUPS => |app, ()| Ok(app.await_pod_lookups().await),
         ANSWER_POD_LOOKUP => |app, answer| {
-            app.attachments.pod_lookups().answer(answer);
+            app.pods.lookups.answer(answer);
             Ok(())
         },
         ADVERTISED_ROUTES => |app, ()| Ok(app.routers.list()),
@@ -197,9 +197,9 @@ fn router(app: App) -> Router {
         FORGET_NETWORK => |app, network| app.forget_network(network.name).await,
         RELEASE_ADDRESS => |app, request| app.release_address(request).await,
 
-        SET_LABELS => |app, request| app.attachments.set_labels(request).await,
-        LABELS => |app, ()| Ok(app.attachments.labels()),
-        CHANGE_LABELS => |app, change| app.attachments.change_labels(change).await,
+        SET_LABELS => |app, request| app.set_labels(request).await,
+        LABELS => |app, ()| Ok(app.labels.list()),
+        CHANGE_LABELS => |app, change| app.change_labels(change).await,
         NEEDS_LABELS => |app, ()| Ok(app.reporter.policies.need_labels() || app.routers.accepts_routes()),
         POLICIES => |app, ()| Ok(app.reporter.policies.list()),
         CHANGE_POLICIES => |app, request| app.reporter.policies.change(request).await,
@@ -217,7 +217,7 @@ fn router(app: App) -> Router {
         NAMES => |app, ()| app.names().await,
         ADD_NAMES => |app, request| app.add_names(request).await,
         REMOVE_NAMES => |app, request| app.remove_names(request).await,
-        RENAME => |app, request| app.attachments.rename(request).await,
+        RENAME => |app, request| app.names.rename(request).await,
         LOOKUP => |app, request| app.control.lookup(request.name).await,
     };
     router

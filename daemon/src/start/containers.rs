@@ -26,6 +26,8 @@ use crate::driver::control_client::ControlClient;
 use crate::driver::port_guard::PortGuard;
 use crate::dual_stack::DualStack;
 use crate::host_leg::{HostLeg, Ipv6Forwarding, Routing};
+use crate::labels::ContainerLabels;
+use crate::names::Names;
 use crate::namespaces::Namespaces;
 use crate::policies::Policies;
 use crate::watchers::container_side;
@@ -39,6 +41,8 @@ pub(super) struct Containers {
     pub(super) attachments: Attachments,
     /// Holders of addresses that were allocated before their interface exists
     reserved: Vec<ContainerId>,
+    pub(super) labels: Arc<ContainerLabels>,
+    pub(super) names: Names,
     pub(super) host_leg: HostLeg,
     pub(super) namespaces: Namespaces,
     pub(super) tables: Tables,
@@ -74,6 +78,8 @@ impl Containers {
             !options.dns.no_dns && options.dns.dns_listen_address.is_none(),
         );
         let reserved = restore::reserved(store, range.is_some())?;
+        let labels = ContainerLabels::open(Arc::clone(&subscribers.registry))?;
+        let names = Names::new(Arc::clone(&subscribers.registry), client.clone());
         let attachments = Attachments::open(
             links.clone(),
             datapath.clone(),
@@ -84,6 +90,8 @@ impl Containers {
                 hold: options.ipalloc.ipalloc_hold.get(),
                 namespaces: namespaces.clone(),
                 dual_stack: dual_stack.clone(),
+                labels: Arc::clone(&labels),
+                names: names.clone(),
             },
             subscribers,
         )
@@ -123,6 +131,8 @@ impl Containers {
             side,
             range,
             metrics_port,
+            labels,
+            names,
             listen_addresses,
             dns_listeners,
             repairs,
@@ -131,7 +141,7 @@ impl Containers {
 
     /// Restores the addresses of containers in the control plane
     pub(super) async fn restore(&self, plane: &mut ControlPlane, now: Instant) -> anyhow::Result<()> {
-        let containers = restore::containers(&self.attachments, &self.host_leg).await?;
+        let containers = restore::containers(&self.attachments, &self.names, &self.host_leg).await?;
         for kept in self.attachments.kept_at_start() {
             plane.keep_address(kept, now);
         }

@@ -52,9 +52,11 @@ use crate::driver::control_client::ControlClient;
 use crate::driver::control_task::{Control, INPUT_QUEUE, Queues, REQUEST_QUEUE};
 use crate::dual_stack::{self, DualStack};
 use crate::namespaces::{Namespaces, Sources};
+use crate::pods::Pods;
 use crate::policies::{self, Policies};
 use crate::process::shutdown::Shutdown;
 use crate::reconcile::big_tcp::PacketSizer;
+use crate::registry::Registry;
 use crate::routers::Routers;
 use crate::routes::app::App;
 use crate::routes::latency::Latencies;
@@ -67,7 +69,7 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
     let mut resources = Resources::open(args).await?;
     let is_restored = restored::correct(&resources, &options.datapath).await?;
     restored::adopt_exposures(&resources, options, is_restored).await?;
-    crate::attachments::inherit_labels(&resources.store)?;
+    crate::labels::inherit_labels(&resources.store)?;
     let kernel = Kernel::select_for(
         has_clear_neighbors(options, &resources),
         options.fastdp(),
@@ -171,9 +173,10 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
     };
     let policies = Policies::new(parts, stored_policies, had_policies);
     let hosts = watch::Sender::default();
+    let registry = Registry::new(resources.links.clone(), Arc::clone(&resources.store), records);
     let subscribers = Subscribers {
         hosts: hosts.subscribe(),
-        records,
+        registry: Arc::clone(&registry),
         admission: Box::new(policies.clone()),
     };
     let containers = Containers::open(
@@ -305,6 +308,10 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
         control: client,
         network_name: resources.network.name,
         attachments: containers.attachments.clone(),
+        pods: Pods::open(Arc::clone(&registry))?,
+        registry,
+        labels: Arc::clone(&containers.labels),
+        names: containers.names.clone(),
         host_leg: containers.host_leg.clone(),
         rules_in_force: packet_filter.in_force(),
         store: Arc::clone(&resources.store),

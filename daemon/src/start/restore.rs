@@ -19,6 +19,7 @@ use super::previous_run::{Launch, PreviousRun};
 use crate::addresses::address_pool::AddressPool;
 use crate::attachments::Attachments;
 use crate::host_leg::{HostLeg, host_container};
+use crate::names::Names;
 
 /// Inputs of [`config`] that are not options
 pub(super) struct Host {
@@ -188,6 +189,7 @@ pub(super) fn reserved(store: &Store, has_ipam: bool) -> Result<Vec<ContainerId>
 /// Returns the attached containers, and this host with its own addresses on the network
 pub(super) async fn containers(
     attachments: &Attachments,
+    stored: &Names,
     host_leg: &HostLeg,
 ) -> anyhow::Result<Vec<RestoredContainer>> {
     let addresses = host_leg.addresses();
@@ -196,10 +198,10 @@ pub(super) async fn containers(
         let named = |address: Ipv4Addr| (name.clone(), address);
         api::ipv4_addresses(&addresses).into_iter().map(named)
     });
-    let mut names = attachments.host_names()?.unwrap_or_else(|| names.collect());
+    let mut names = stored.of_host()?.unwrap_or_else(|| names.collect());
     names.retain(|(_name, named)| addresses.iter().any(|address| address.ip() == *named));
     let mut containers = attachments.containers();
-    containers.push(attachments.outside_names()?);
+    containers.push(stored.of_outside()?);
     containers.push(RestoredContainer {
         id: host_container()?,
         addresses,

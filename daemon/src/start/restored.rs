@@ -103,7 +103,7 @@ pub(super) async fn complete(app: App) {
 /// Exposes the addresses of the backup again, unless others have them
 async fn claim_exposures(app: &App) {
     let unclaimed: Option<Vec<Exposure>> = app.store.value(Slot::UNCLAIMED).ok().flatten();
-    let names = app.attachments.host_names().ok().flatten().unwrap_or_default();
+    let names = app.names.of_host().ok().flatten().unwrap_or_default();
     for Exposure {
         address, masquerade, ..
     } in unclaimed.unwrap_or_default()

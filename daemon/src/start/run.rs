@@ -152,7 +152,7 @@ impl Daemon {
             stop.clone()
                 .run_until_cancelled_owned(self.app.clone().follow_podman()),
         );
-        let podman_names = self.app.attachments.clone().follow_podman_names();
+        let podman_names = self.app.names.clone().follow_podman();
         tasks.spawn(stop.clone().run_until_cancelled_owned(podman_names));
         let restored = restored::complete(self.app.clone());
         tasks.spawn(stop.clone().run_until_cancelled_owned(restored));

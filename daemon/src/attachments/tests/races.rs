@@ -57,7 +57,7 @@ fn attach_that_waits_for_an_address_delays_only_changes_of_its_interface() {
             biased;
             host.attach("one", &["net:10.2.0.0/24"]),
             async {
-                until(|| !host.attachments.0.locks.keys().is_empty()).await;
+                until(|| !host.attachments.0.registry.locks.keys().is_empty()).await;
                 client.serve(host.attach("one", &["10.3.0.1/24"])).await
             },
             others
@@ -140,7 +140,7 @@ fn removal_of_a_device_before_its_record_exists_is_not_lost() {
     on_a_host(|links| async move {
         let host = Host::open(links).await;
         let record = Record::new(InterfaceId::of("one".parse().unwrap()));
-        let guard = host.attachments.0.locks.interface(&record.id).await;
+        let guard = host.attachments.0.registry.locks.interface(&record.id).await;
         let end_of_attach = async {
             host.attachments.publish(&record);
             drop(guard);
@@ -174,6 +174,6 @@ impl Host {
             kernel,
             self.store.attachments().unwrap().iter().map(entry).collect()
         );
-        assert_eq!(self.attachments.0.locks.keys(), []);
+        assert_eq!(self.attachments.0.registry.locks.keys(), []);
     }
 }

@@ -9,7 +9,7 @@ use api::{
 use ipnetwork::{IpNetwork, Ipv4Network};
 
 use super::App;
-use crate::attachments::PODMAN_PREFIX;
+use crate::registry::PODMAN_PREFIX;
 
 impl App {
     /// Creates an interface in a container
@@ -18,7 +18,7 @@ impl App {
         mut request: InterfaceRequest,
     ) -> Result<AddedInterface, ApiError> {
         let netns = self.attachments.check_request(&request).await?;
-        let pod = self.attachments.await_pod(&request).await;
+        let pod = self.description_of_pod(&request).await?;
         self.apply_reservations(&mut request, pod.clone()).await?;
         let mut warnings = Vec::new();
         let gateway = match request.gateway {
@@ -45,9 +45,10 @@ impl App {
                 .find(|network| network.name == name),
             None => None,
         };
+        let pod_labels = self.pods.first_labels(&request, pod);
         let (interface, of_names) = self
             .attachments
-            .add_interface(request, netns, network.as_ref(), pod)
+            .add_interface(request, netns, network.as_ref(), pod_labels)
             .await?;
         warnings.extend(of_names);
         let serves_dns = gateway.is_some_and(|gateway| self.reporter.listen_addresses.has(gateway));

@@ -74,7 +74,7 @@ impl App {
             if routes.any(|route| route.gateway == Some(address.ip())) {
                 continue;
             }
-            let mut names = self.attachments.host_names().ok().flatten().into_iter().flatten();
+            let mut names = self.names.of_host().ok().flatten().into_iter().flatten();
             let name = names.find_map(|(name, named)| (address.ip() == named).then_some(name));
             if let Ok(addresses) = vec![AddressSpec::Address(address)].try_into()
                 && let Err(error) = self.hide(HideRequest { addresses }).await

@@ -11,8 +11,8 @@ use ipnetwork::{IpNetwork, Ipv4Network};
 use model::ContainerId;
 
 use super::App;
-use crate::attachments::PODMAN_PREFIX;
 use crate::driver::peer_calls::Call;
+use crate::registry::PODMAN_PREFIX;
 
 /// Directory with a file for each network of podman
 const PODMAN_NETWORKS: &str = "/etc/containers/networks";

@@ -13,6 +13,7 @@ use ipnetwork::{IpNetwork, Ipv4Network};
 use super::App;
 use crate::driver::client_disconnect;
 use crate::driver::control_client::passing_id;
+use crate::pods::awaited_reservation;
 
 /// Longest wait for a question about a pod; it is below the time limit of a client
 const WAIT_FOR_QUESTIONS: Duration = Duration::from_secs(5);
@@ -102,9 +103,31 @@ impl App {
             () = client_disconnect::disconnected() => Vec::new(),
             // The server completes each request before weaved ends.
             () = self.shutdown.token().cancelled() => Vec::new(),
-            questions = self.attachments.pod_lookups().next_questions() => questions,
+            questions = self.pods.lookups.next_questions() => questions,
             () = tokio::time::sleep(WAIT_FOR_QUESTIONS) => Vec::new(),
         }
+    }
+
+    /// Returns the description of a pod that starts; has the runtime try again if the pod could lose its address
+    pub(super) async fn description_of_pod(
+        &self,
+        request: &InterfaceRequest,
+    ) -> Result<Option<PodDescription>, ApiError> {
+        if let Ok(description) = self.pods.await_description(request).await {
+            return Ok(description);
+        }
+        let reservations = self.reservations().await?;
+        let pod = request.pod.as_deref().unwrap_or_default();
+        let Some(awaited) = awaited_reservation(&reservations, pod, request.pod_uid.as_deref()) else {
+            return Ok(None);
+        };
+        let text = format!(
+            "{} is reserved as {}, and weave-kube cannot read yet whether the pod asks for it; the pod starts once \
+             this node reaches the API server",
+            awaited.address.ip(),
+            awaited.name
+        );
+        Err(ApiError::new(ErrorKind::NotReady, text))
     }
 
     /// Gives the request of a pod the address of its annotations, and checks its claims
@@ -159,7 +182,8 @@ impl App {
         }
         let Some(owner) = pod.owner else { return Ok(None) };
         let Some(address) = pod.address.map(Ipv4Network::from) else {
-            return match self.reservation(&pod.pod).await? {
+            let known = self.reservation(&pod.pod).await?;
+            return match self.unless_outdated(known).await? {
                 Some(known) => Ok(Some(known)),
                 None => self
                     .create_reservation(ReservationRequest::new(pod.pod, Some(subnet)), Some(owner))
@@ -167,7 +191,8 @@ impl App {
                     .map(Some),
             };
         };
-        if let Some(known) = self.reservation_at(address).await? {
+        let known = self.reservation_at(address).await?;
+        if let Some(known) = self.unless_outdated(known).await? {
             return Ok(Some(known));
         }
         let spec = AddressSpec::Address(address.into());
@@ -185,6 +210,28 @@ impl App {
         self.create_reservation(ReservationRequest::new(name, Some(spec)), Some(owner))
             .await
             .map(Some)
+    }
+
+    /// Releases a reservation that a pod has made in a former range of the cluster; returns any other
+    async fn unless_outdated(&self, known: Option<Reservation>) -> Result<Option<Reservation>, ApiError> {
+        let Some(of_pod) = known.as_ref().filter(|known| known.owner.is_some()) else {
+            return Ok(known);
+        };
+        let address = of_pod.address;
+        let fits = move |plane: &ControlPlane, _now| {
+            let ipam = plane.config().ipam.as_ref();
+            let is_wider = ipam.is_some_and(|ipam| address.prefix() < ipam.range.prefix());
+            !is_wider && plane.with_usual_prefix(address.ip().into()).is_some()
+        };
+        if self.control.read(fits).await? {
+            return Ok(known);
+        }
+        log::warn!(
+            "releasing {}, because {address} is outside the range",
+            of_pod.name
+        );
+        self.release_reservation(of_pod.name.clone()).await?;
+        Ok(None)
     }
 
     /// Completes and checks the address of a new reservation

@@ -11,8 +11,8 @@ use ipnetwork::IpNetwork;
 use model::ContainerId;
 
 use super::App;
-use crate::attachments::container_id;
 use crate::driver::client_disconnect;
+use crate::registry::container::container_id;
 use crate::status::{Start, Step};
 
 impl App {

@@ -194,7 +194,7 @@ async fn add_name(
     app.control
         .add_name(name, container.clone(), vec![address])
         .await?;
-    app.attachments.store_names(&container).await?;
+    app.names.store(&container).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

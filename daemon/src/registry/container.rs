@@ -7,7 +7,7 @@ use link::NetnsRef;
 use model::ContainerId;
 
 /// Returns the namespace and the id of a container
-pub(super) fn container(spec: &ContainerSpec) -> Result<(NetnsRef, ContainerId), ApiError> {
+pub(crate) fn container(spec: &ContainerSpec) -> Result<(NetnsRef, ContainerId), ApiError> {
     let (reference, id) = match spec {
         ContainerSpec::Pid(pid) => (NetnsRef::Pid(*pid), pid.to_string()),
         ContainerSpec::Name(name) => (NetnsRef::Name(name.clone()), name.clone()),
@@ -33,7 +33,7 @@ pub(super) fn container(spec: &ContainerSpec) -> Result<(NetnsRef, ContainerId),
 }
 
 /// Returns the default DNS name of a container; none if it has no name
-pub(super) fn default_name(spec: &ContainerSpec) -> Option<String> {
+pub(crate) fn default_name(spec: &ContainerSpec) -> Option<String> {
     let name = match spec {
         ContainerSpec::Name(name) => name.as_str(),
         ContainerSpec::Path(path) => Path::new(path).file_name()?.to_str()?,

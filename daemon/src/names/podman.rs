@@ -7,10 +7,8 @@ use std::time::{Duration, SystemTime};
 
 use serde::Deserialize;
 
-use super::{Attachments, Record};
-
-/// Prefix of the network in the requests of podman's plugin
-pub(crate) const PODMAN_PREFIX: &str = "podman:";
+use super::Names;
+use crate::registry::is_of_podman;
 
 /// The default `graphroot`, which has a directory `DRIVER-containers`
 const STORAGE: &str = "/var/lib/containers/storage";
@@ -41,10 +39,10 @@ struct Metadata {
     name: String,
 }
 
-impl Attachments {
+impl Names {
     /// Gives podman's containers their new names, until it is dropped
-    pub(crate) async fn follow_podman_names(self) {
-        let mut records = self.0.records.subscribe();
+    pub(crate) async fn follow_podman(self) {
+        let mut records = self.registry.subscribe();
         let mut followed = Versions::new();
         let mut renamed = BTreeMap::new();
         loop {
@@ -69,7 +67,12 @@ impl Attachments {
     }
 
     async fn use_names(&self, renamed: &BTreeMap<String, String>) {
-        for record in self.records().iter().filter(|record| is_of_podman(record)) {
+        for record in self
+            .registry
+            .records()
+            .iter()
+            .filter(|record| is_of_podman(record))
+        {
             if let Some(name) = renamed.get(record.id.container.as_str())
                 && record.name.as_ref() != Some(name)
                 && let Err(error) = self.rename_interface(record.id.clone(), None, name.clone()).await
@@ -78,11 +81,6 @@ impl Attachments {
             }
         }
     }
-}
-
-pub(super) fn is_of_podman(record: &Record) -> bool {
-    let network = record.network.as_ref();
-    network.is_some_and(|network| network.as_str().starts_with(PODMAN_PREFIX))
 }
 
 fn versions(storage: &Path) -> Versions {

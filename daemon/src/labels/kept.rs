@@ -17,19 +17,19 @@ const MAX_KEPT: usize = 10_000;
 
 /// Labels by the owner of their endpoints
 #[derive(Debug)]
-pub(super) struct KeptLabels(Mutex<BTreeMap<String, Kept>>);
+pub(crate) struct KeptLabels(Mutex<BTreeMap<String, Kept>>);
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct Kept {
     labels: Labels,
     unix_ms: u64,
-    /// They may still turn out to be the runtime's; see [`super::inherited_labels`]
+    /// They may still turn out to be the runtime's; see [`super::inherited`]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_inherited: bool,
 }
 
 impl KeptLabels {
-    pub(super) fn read(store: &Store) -> Result<Self, StoreError> {
+    pub(crate) fn read(store: &Store) -> Result<Self, StoreError> {
         let kept = store.map_entries(Slot::LABELS).collect::<Result<_, _>>()?;
         Ok(Self(Mutex::new(kept)))
     }
@@ -51,7 +51,7 @@ impl KeptLabels {
     }
 
     /// Keeps the labels of a record for its container's next run; they are on disk with any later write
-    pub(super) fn keep(&self, record: &Record, attached: &Records, store: &Store) {
+    pub(crate) fn keep(&self, record: &Record, attached: &Records, store: &Store) {
         let Some(owner) = record.owner() else { return };
         let Some(labels) = record.labels.administrator.clone() else {
             return self.forget(&owner, store);

@@ -7,9 +7,8 @@ use api::{Labels, NAMESPACE_FROM_LABEL};
 use endpoints::{Record, Records};
 use store::{Slot, Store, StoreError};
 
-use super::kept_labels::KeptLabels;
-use super::podman_names::is_of_podman;
-use super::record;
+use super::kept::KeptLabels;
+use crate::registry::{is_of_podman, record};
 
 /// Keeps the labels of the containers of CNI and podman, whose records end with their next stop
 pub(crate) fn inherit_labels(store: &Store) -> Result<(), StoreError> {

@@ -1,12 +1,12 @@
 //! The identity of a container in the alias of its host end, where it outlives a lost state.
 
 use api::Labels;
+use endpoints::{InterfaceId, Record};
 use ipnetwork::IpNetwork;
 use link::Links;
 use model::{ContainerId, Mac};
 use serde::{Deserialize, Serialize};
 
-use super::{InterfaceId, Record};
 use crate::namespaces::alias_text;
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,7 +72,7 @@ impl Alias {
 }
 
 /// Writes the alias of a container's host end; a failure costs nothing while the state exists
-pub(super) async fn write(record: &Record, links: &Links) {
+pub(crate) async fn write(record: &Record, links: &Links) {
     let labels = record.labels.effective();
     let alias = Alias {
         id: record.id.clone(),
@@ -103,7 +103,7 @@ async fn find(record: &Record, links: &Links) -> Option<Alias> {
 }
 
 /// Takes the identity from the alias, if the host end has one
-pub(super) async fn read(record: &mut Record, links: &Links) {
+pub(crate) async fn read(record: &mut Record, links: &Links) {
     if let Some(alias) = find(record, links).await {
         take_labels(record, &alias);
         record.id = alias.id;
@@ -118,7 +118,7 @@ pub(super) async fn read(record: &mut Record, links: &Links) {
 }
 
 /// Gives a record of a backup the labels that its container has got since; returns true if they differ
-pub(super) async fn correct_labels(record: &mut Record, links: &Links) -> bool {
+pub(crate) async fn correct_labels(record: &mut Record, links: &Links) -> bool {
     let Some(alias) = find(record, links).await else {
         return false;
     };

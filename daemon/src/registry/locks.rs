@@ -4,14 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use endpoints::InterfaceId;
 use link::NetnsId;
 use tokio::sync::OwnedMutexGuard;
 
-use super::InterfaceId;
-
 /// Subject of a lock; a task takes its locks in the order of this type, which rules out deadlocks
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Key {
+pub(crate) enum Key {
     /// Held while a change may decide the id of the interface in this namespace
     Namespace(NetnsId),
     /// Held during each change of the interface, its record, its addresses or its names
@@ -24,18 +23,18 @@ type Table = BTreeMap<Key, Arc<tokio::sync::Mutex<()>>>;
 
 /// The locks that a task holds or waits for; no others exist
 #[derive(Debug, Default)]
-pub(super) struct Locks(Mutex<Table>);
+pub(crate) struct Locks(Mutex<Table>);
 
 /// Locks of one task, until this is dropped
 #[derive(Debug)]
-pub(super) struct Guard<'a> {
+pub(crate) struct Guard<'a> {
     locks: &'a Locks,
     held: Vec<OwnedMutexGuard<()>>,
 }
 
 impl Locks {
     /// Takes these locks; tasks get each in the order of their calls
-    pub(super) async fn lock(&self, keys: BTreeSet<Key>) -> Guard<'_> {
+    pub(crate) async fn lock(&self, keys: BTreeSet<Key>) -> Guard<'_> {
         // The guard exists during the waits, so that it also cleans up after a task that gives up.
         let mut guard = Guard {
             locks: self,
@@ -49,12 +48,12 @@ impl Locks {
     }
 
     /// Takes the lock of an interface
-    pub(super) async fn interface(&self, id: &InterfaceId) -> Guard<'_> {
+    pub(crate) async fn interface(&self, id: &InterfaceId) -> Guard<'_> {
         self.lock([Key::Interface(id.clone())].into()).await
     }
 
     /// Returns the keys of all locks
-    pub(super) fn keys(&self) -> Vec<Key> {
+    pub(crate) fn keys(&self) -> Vec<Key> {
         self.table().keys().cloned().collect()
     }
 

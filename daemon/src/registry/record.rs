@@ -6,17 +6,17 @@ use link::{Links, NetnsRef};
 use store::{Store, Written};
 
 /// Stores a record
-pub(super) fn write(record: &Record, store: &Store) -> Written {
+pub(crate) fn write(record: &Record, store: &Store) -> Written {
     store.put_attachment(record.id.key().as_str(), record)
 }
 
 /// Removes a record from the store
-pub(super) fn erase(record: &Record, store: &Store) -> Written {
+pub(crate) fn erase(record: &Record, store: &Store) -> Written {
     store.remove_attachment(record.id.key().as_str())
 }
 
 /// Notes the location of an interface of the previous run, so that it is restored even before its first check
-pub(super) async fn find_again(record: &mut Record, links: &Links) {
+pub(crate) async fn find_again(record: &mut Record, links: &Links) {
     if let Some(path) = record.netns.clone()
         && let Ok(netns) = NetnsRef::Path(path).open()
         && let Ok(Some(index)) = links.veth_to(&record.host_if, &netns).await
