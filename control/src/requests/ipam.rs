@@ -1,9 +1,11 @@
 //! Requests for addresses: some wait for other peers or for the disk.
 
+use std::collections::BTreeSet;
 use std::time::Instant;
 
 use api::{ApiError, ErrorKind, OwnershipChange};
 use ipam::{Event, Ipam, Refusal, Ticket, Why};
+use ipnetwork::Ipv4Network;
 use model::PeerName;
 
 use crate::command::Command;
@@ -15,6 +17,13 @@ use crate::request::{IpamRequest, RequestId, Response};
 use crate::{KeepReason, KeptAddress, status};
 
 impl ControlPlane {
+    /// Replaces the ranges that automatic addresses come from last
+    pub fn set_avoided_ranges(&mut self, ranges: BTreeSet<Ipv4Network>, now: Instant) {
+        if let Some(ipam) = &mut self.ipam {
+            ipam.state.set_avoided_ranges(ranges, now);
+        }
+    }
+
     pub(super) fn handle_ipam_request(&mut self, id: RequestId, request: IpamRequest, now: Instant) {
         let Some(request) = self.unless_reserved(id, request, now) else {
             return;

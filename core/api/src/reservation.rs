@@ -1,6 +1,7 @@
 //! Addresses that belong to a name, and follow its workload from host to host.
 
-use std::net::Ipv4Addr;
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr};
 
 use ipnetwork::Ipv4Network;
 use model::Mac;
@@ -91,6 +92,19 @@ pub struct PodDescription {
     pub owner: Option<String>,
     /// The reason for which it must not start
     pub refusal: Option<String>,
+}
+
+/// The addresses of a Kubernetes cluster that concern each of its nodes
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+#[serde(default)]
+pub struct ClusterAddresses {
+    /// The ranges in which pods may choose addresses; automatic addresses come from them last
+    #[schemars(with = "Vec<Network>")]
+    pub avoided_ranges: BTreeSet<Ipv4Network>,
+    /// The addresses of the Nodes and API servers, which pods reach without an advertised route
+    #[schemars(with = "Vec<IpAddr>")]
+    pub hosts: BTreeSet<IpAddr>,
 }
 
 /// A question of weaved about a pod that is starting

@@ -205,6 +205,8 @@ routes! {
     MUTED_INTERFACES: GET "/v1/reservations/muted", () => Vec<model::IfName>;
     /// Replaces the descriptions of the pods on this node
     DESCRIBE_PODS: POST "/v1/agents/pods", Vec<crate::PodDescription> => ();
+    /// Replaces the ranges of the Namespaces, and the addresses of the cluster's hosts
+    SET_CLUSTER_ADDRESSES: POST "/v1/agents/cluster-addresses", crate::ClusterAddresses => ();
     /// Waits up to 5 s for questions about starting pods that have no description; returns each question once
     AWAIT_POD_LOOKUPS: POST "/v1/agents/pods/questions", () => Vec<crate::PodQuestion>;
     /// Answers a question about a starting pod

@@ -136,6 +136,11 @@ pub fn first(file_names: impl Iterator<Item = String>) -> Option<String> {
     file_names.filter(is_configuration).min()
 }
 
+/// Returns the programs that a runtime runs for a list
+pub fn programs(list: &Value) -> impl Iterator<Item = &str> {
+    entries(list).iter().filter_map(|plugin| plugin["type"].as_str())
+}
+
 /// Returns true unless the containers of a configuration get our plugin
 pub fn is_foreign(bytes: &[u8]) -> bool {
     !parse(bytes).is_ok_and(|configuration| configuration.is_some_and(|it| leads_to_us(&it)))

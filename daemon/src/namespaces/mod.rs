@@ -87,6 +87,7 @@ struct State {
     knows_policies: bool,
     routes: RouteFacts,
     exposed: Vec<IpNetwork>,
+    cluster_hosts: Arc<BTreeSet<IpAddr>>,
     /// The namespaces that a runtime is still setting up, each with an item that cannot wait for its interfaces
     expected: BTreeMap<NetnsId, (Namespace, Item)>,
     /// Only namespaces with items have an entry
@@ -144,6 +145,7 @@ impl Namespaces {
         let state = self.state();
         view.rulebook.clone_from(&state.rulebook);
         view.exposed.clone_from(&state.exposed);
+        view.cluster_hosts = Arc::clone(&state.cluster_hosts);
         view.direct_routes.clone_from(&state.routes.direct_routes);
         view.host_networks.clone_from(&state.routes.host_networks);
         view.free_sources.clone_from(&state.routes.free_sources);
@@ -211,6 +213,10 @@ impl Namespaces {
 
     pub(crate) fn floating(&self) -> Arc<Floating> {
         Arc::clone(&self.0.sources.floating.borrow())
+    }
+
+    pub(crate) fn set_cluster_hosts(&self, hosts: BTreeSet<IpAddr>) {
+        self.state().cluster_hosts = Arc::new(hosts);
     }
 
     pub(crate) fn set_route_facts(&self, facts: RouteFacts) {

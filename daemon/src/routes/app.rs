@@ -1,6 +1,7 @@
 //! Handlers of the API requests that involve several parts of weaved.
 
 mod advertised_routes;
+mod cluster_addresses;
 mod interface;
 mod lost_exposures;
 mod networks;
@@ -37,6 +38,7 @@ use crate::driver::control_task::durable;
 use crate::host_leg::{HostLeg, host_container};
 use crate::labels::ContainerLabels;
 use crate::names::{Names, requests};
+use crate::namespaces::Namespaces;
 use crate::pods::Pods;
 use crate::process::shutdown::{Ending, Shutdown};
 use crate::registry::{Registry, store_error};
@@ -57,6 +59,7 @@ pub(crate) struct App {
     pub(crate) pods: Arc<Pods>,
     pub(crate) labels: Arc<ContainerLabels>,
     pub(crate) names: Names,
+    pub(crate) namespaces: Namespaces,
     /// Addresses of this host on the network
     pub(crate) host_leg: HostLeg,
     pub(crate) routers: crate::routers::Routers,

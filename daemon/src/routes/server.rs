@@ -178,6 +178,7 @@ fn router(app: App) -> Router {
             app.pods.describe(pods).await;
             Ok(())
         },
+        SET_CLUSTER_ADDRESSES => |app, addresses| app.set_cluster_addresses(addresses).await,
         AWAIT_POD_LOOKUPS => |app, ()| Ok(app.await_pod_lookups().await),
         ANSWER_POD_LOOKUP => |app, answer| {
             app.pods.lookups.answer(answer);

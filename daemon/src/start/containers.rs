@@ -1,10 +1,12 @@
 //! Containers of the previous run, and what lets them reach this host: its own address, packet filter, DNS.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use api::ApiError;
+use api::ClusterAddresses;
 use control::ControlPlane;
 use dataplane::Datapath;
 use endpoints::Record;
@@ -16,6 +18,7 @@ use netfilter::filter::{FilterReconciler, Ports};
 use netfilter::tables::Tables;
 use options::{DnsAddress, DnsOptions, LOCAL_DNS, WeavedOptions};
 use service::repairs::Repairs;
+use store::Slot;
 use tokio::sync::watch;
 
 use super::resources::Resources;
@@ -41,6 +44,8 @@ pub(super) struct Containers {
     pub(super) attachments: Attachments,
     /// Holders of addresses that were allocated before their interface exists
     reserved: Vec<ContainerId>,
+    /// Ranges that automatic addresses come from last
+    avoided_ranges: BTreeSet<Ipv4Network>,
     pub(super) labels: Arc<ContainerLabels>,
     pub(super) names: Names,
     pub(super) host_leg: HostLeg,
@@ -78,6 +83,8 @@ impl Containers {
             !options.dns.no_dns && options.dns.dns_listen_address.is_none(),
         );
         let reserved = restore::reserved(store, range.is_some())?;
+        let cluster: ClusterAddresses = store.value(Slot::CLUSTER_ADDRESSES)?.unwrap_or_default();
+        namespaces.set_cluster_hosts(cluster.hosts);
         let labels = ContainerLabels::open(Arc::clone(&subscribers.registry))?;
         let names = Names::new(Arc::clone(&subscribers.registry), client.clone());
         let attachments = Attachments::open(
@@ -131,6 +138,7 @@ impl Containers {
             side,
             range,
             metrics_port,
+            avoided_ranges: cluster.avoided_ranges,
             labels,
             names,
             listen_addresses,
@@ -145,6 +153,7 @@ impl Containers {
         for kept in self.attachments.kept_at_start() {
             plane.keep_address(kept, now);
         }
+        plane.set_avoided_ranges(self.avoided_ranges.clone(), now);
         plane.restore_containers(&containers, &self.reserved, now);
         Ok(())
     }

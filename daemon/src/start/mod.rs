@@ -312,6 +312,7 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
         registry,
         labels: Arc::clone(&containers.labels),
         names: containers.names.clone(),
+        namespaces: containers.namespaces.clone(),
         host_leg: containers.host_leg.clone(),
         rules_in_force: packet_filter.in_force(),
         store: Arc::clone(&resources.store),

@@ -106,6 +106,8 @@ impl Slot {
     pub const DOCKER_AGENT: Self = Self("docker-agent");
     /// `bool`: weave-kube has described the pods of this node, and is expected to do so again
     pub const DESCRIBED_PODS: Self = Self("described-pods");
+    /// `ClusterAddresses`: the ranges of Namespaces and the hosts, as weave-kube has last told them
+    pub const CLUSTER_ADDRESSES: Self = Self("cluster-addresses");
     /// `Restored`: the file is a restored backup, and no other host has been met since
     pub const RESTORED: Self = Self("restored");
     /// `Origin`: time of the last transaction, and the file that it was written to

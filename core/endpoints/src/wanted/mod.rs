@@ -44,6 +44,8 @@ pub struct View {
     pub serves_dns: bool,
     /// The reservations and advertised routes
     pub floating: Arc<crate::floating::Floating>,
+    /// The addresses of the Nodes and API servers of a cluster
+    pub cluster_hosts: Arc<BTreeSet<IpAddr>>,
     /// The ids of the routes whose prefix this host reaches by itself
     pub direct_routes: BTreeSet<String>,
     /// The addresses of this host's other devices that a route covers, each with the length of its subnet

@@ -168,9 +168,13 @@ impl View {
             }
         }
         // Pods have to reach the API server and the kubelets, whatever becomes of the routers.
-        routing
-            .exempt
-            .extend(self.floating.underlay.iter().copied().map(IpNetwork::from));
+        let is_covered = |host: &&IpAddr| {
+            let mut routes = self.floating.routes.iter();
+            routes.any(|route| route.listed.prefix.contains(**host))
+        };
+        let hosts = self.cluster_hosts.iter().filter(is_covered);
+        let hosts = hosts.chain(&self.floating.underlay);
+        routing.exempt.extend(hosts.copied().map(IpNetwork::from));
         self.completed(routing)
     }
 

@@ -1,5 +1,6 @@
 //! Addresses of this host's containers, and requests that wait for one.
 
+mod avoided;
 mod checks;
 mod dormant;
 mod in_use;
@@ -16,12 +17,12 @@ use std::time::Instant;
 use ipnetwork::Ipv4Network;
 use model::ContainerId;
 
+use self::avoided::Choice;
 pub use self::dormant::Dormant;
 use self::request::Request;
 pub(crate) use self::request::{Kind, Removal};
 use self::search::Search;
 pub(crate) use self::supply::{reserve_for_networks, reserve_in};
-use crate::blocks::{Free, next_address};
 use crate::cluster::Cluster;
 use crate::output::{Event, Output, Refusal, Ticket};
 use crate::owner::Owner;
@@ -56,6 +57,8 @@ pub(crate) struct Allocation {
     spread_blocks: BTreeSet<(Span, Owner)>,
     conflicts: BTreeSet<Conflict>,
     pub(crate) subnets: in_use::InUse,
+    /// Ranges that automatic addresses come from last, without host bits
+    pub(crate) avoided: BTreeSet<Ipv4Network>,
     /// The subnets of this host's networks; none on a host without a container runtime that has networks
     pub(crate) networks: Option<BTreeSet<Ipv4Network>>,
 }
@@ -67,6 +70,20 @@ struct Wanted {
     span: Span,
     /// All of them, a single address, rather than some
     exact: bool,
+    /// The request can be served from an avoided range instead, so it justifies no last resort
+    is_optional: bool,
+}
+
+impl Wanted {
+    /// Returns the wish for any addresses of a span
+    const fn some(need: Need, span: Span) -> Self {
+        Self {
+            need,
+            span,
+            exact: false,
+            is_optional: false,
+        }
+    }
 }
 
 /// The result of trying to serve a request
@@ -240,6 +257,7 @@ impl Allocation {
         retries
             .chain(releases)
             .chain(votes)
+            .chain(self.requests.iter().filter_map(|request| request.avoids_until))
             .chain(self.pings.poll_timeout(cluster))
             .min()
     }
@@ -258,7 +276,8 @@ impl Allocation {
         self.spread(cluster, now);
         let mut lacking = BTreeSet::new();
         for mut request in std::mem::take(&mut self.requests) {
-            match self.serve(cluster, &request, now) {
+            request.has_stopped_avoiding |= request.avoids_until.take_if(|until| *until <= now).is_some();
+            match self.serve(cluster, &mut request, now) {
                 Outcome::Done(output) => {
                     cluster.outbox().defer(output);
                     cluster.outbox().mark_changed();
@@ -295,7 +314,7 @@ impl Allocation {
         }
     }
 
-    fn serve(&mut self, cluster: &mut Cluster, request: &Request, now: Instant) -> Outcome {
+    fn serve(&mut self, cluster: &mut Cluster, request: &mut Request, now: Instant) -> Outcome {
         let ticket = request.ticket;
         if let Kind::Subnet(subnet) | Kind::Address(subnet) = request.kind
             && let Some(holder) = self.awaited_holder(Span::of(subnet))
@@ -324,7 +343,10 @@ impl Allocation {
             }
             _ if cluster.configuration().is_none() => Outcome::Waits(Waits::Consensus),
             _ if !cluster.may_allocate(now) => Outcome::Waits(Waits::Fence),
-            (Kind::Subnet(subnet), Some(container)) => self.serve_subnet(cluster, ticket, container, *subnet),
+            (&Kind::Subnet(subnet), Some(container)) => {
+                let container = container.clone();
+                self.serve_subnet(cluster, request, &container, subnet, now)
+            }
             (Kind::Address(address), Some(container)) => {
                 self.serve_address(cluster, ticket, container, *address, now)
             }
@@ -335,10 +357,12 @@ impl Allocation {
     fn serve_subnet(
         &mut self,
         cluster: &mut Cluster,
-        ticket: Ticket,
+        request: &mut Request,
         container: &ContainerId,
         subnet: Ipv4Network,
+        now: Instant,
     ) -> Outcome {
+        let ticket = request.ticket;
         if let Some(address) = self.resume_in(container, subnet) {
             return Outcome::Done(Output::Granted { ticket, address });
         }
@@ -346,15 +370,11 @@ impl Allocation {
             let why = Refusal::TooSmall(subnet);
             return Outcome::Done(Output::Refused { ticket, why });
         };
-        let free = self.free_in(cluster, cluster.me(), Span::of(subnet)).into_iter();
-        let usable = free.filter_map(|free| free.span.meet(hosts).map(|span| Free { span, ..free }));
-        match next_address(&Vec::from_iter(usable)) {
-            Some(address) => Outcome::Done(self.grant(cluster, ticket, container, address, subnet.prefix())),
-            None => Outcome::Lacks(Wanted {
-                need: Need::Container,
-                span: Span::of(subnet),
-                exact: false,
-            }),
+        match self.choose(cluster, request, subnet, hosts, now) {
+            Choice::Own(address) => {
+                Outcome::Done(self.grant(cluster, ticket, container, address, subnet.prefix()))
+            }
+            Choice::Ask(wanted) => Outcome::Lacks(wanted),
         }
     }
 
@@ -368,9 +388,8 @@ impl Allocation {
     ) -> Outcome {
         let at = u32::from(address.ip());
         let wanted = Wanted {
-            need: Need::Container,
-            span: Span::one(at),
             exact: true,
+            ..Wanted::some(Need::Container, Span::one(at))
         };
         if self.dormant.contains_key(&at) {
             return Outcome::Done(self.grant(cluster, ticket, container, at, address.prefix()));

@@ -19,6 +19,10 @@ pub(crate) struct Request {
     pub(crate) waits: Waits,
     /// Time at which the decision about a removal is overdue
     pub(crate) ping_voters_at: Option<Instant>,
+    /// End of the wait for a donation outside the avoided ranges
+    pub(crate) avoids_until: Option<Instant>,
+    /// That wait is over
+    pub(crate) has_stopped_avoiding: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -48,6 +52,8 @@ impl Request {
             kind,
             waits: Waits::Consensus,
             ping_voters_at: None,
+            avoids_until: None,
+            has_stopped_avoiding: false,
         }
     }
 

@@ -163,6 +163,7 @@ impl Search {
         let needs: &[Need] = match wanted.need {
             Need::Reserve => &[Need::Reserve],
             Need::Networks => &[Need::Networks],
+            Need::Container if wanted.is_optional => &[Need::Container],
             Need::Container | Need::LastResort => &[Need::Container, Need::LastResort],
         };
         let with_donor = |need: &Need| Some((self.choose_donor(cluster, pings, wanted, *need)?, *need));
@@ -233,6 +234,7 @@ impl Allocation {
         if next.is_none_or(|(_donor, need)| need == Need::LastResort)
             && is_for_container
             && !wanted.exact
+            && !wanted.is_optional
             && self
                 .yield_one(cluster, wanted.span)
                 .or_else(|| take_last_resort(cluster, self, wanted.span))

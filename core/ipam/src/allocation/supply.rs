@@ -91,17 +91,10 @@ impl Allocation {
         let subnets = std::iter::once(cluster.local().default_subnet()).chain(in_use);
         let is_short = |subnet: &Span| self.own_supply(cluster, *subnet) < reserve_in(cluster, *subnet);
         let short = subnets.filter(is_short).take(MAX_TRANSFER_REQUESTS / 4);
-        let wanted = |span| Wanted {
-            need: Need::Reserve,
-            span,
-            exact: false,
-        };
+        let wanted = |span| Wanted::some(Need::Reserve, span);
         let lacks_room =
             self.networks.is_some() && self.own_supply(cluster, range) < reserve_for_networks(cluster) / 2;
-        let for_networks = lacks_room.then_some(Wanted {
-            need: Need::Networks,
-            ..wanted(range)
-        });
+        let for_networks = lacks_room.then_some(Wanted::some(Need::Networks, range));
         short.map(wanted).chain(for_networks).collect()
     }
 

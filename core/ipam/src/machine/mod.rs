@@ -212,6 +212,12 @@ impl Ipam {
         self.react_soon(now);
     }
 
+    /// Replaces the ranges from which users choose addresses; automatic addresses come from them last
+    pub fn set_avoided_ranges(&mut self, ranges: BTreeSet<Ipv4Network>, now: Instant) {
+        self.allocation.avoided = ranges.into_iter().map(crate::subnets::subnet_of).collect();
+        self.react_soon(now);
+    }
+
     /// Replaces the subnets of this host's networks; none if it has no container runtime that creates networks
     ///
     /// The host keeps a reserve in each of them, and a block in which it can create further ones alone.

@@ -16,6 +16,7 @@
 
 mod absence;
 mod attacks;
+mod avoided_ranges;
 mod byzantine;
 mod chaos;
 mod churn;

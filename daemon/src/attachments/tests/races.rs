@@ -142,7 +142,7 @@ fn removal_of_a_device_before_its_record_exists_is_not_lost() {
         let record = Record::new(InterfaceId::of("one".parse().unwrap()));
         let guard = host.attachments.0.registry.locks.interface(&record.id).await;
         let end_of_attach = async {
-            host.attachments.publish(&record);
+            host.attachments.0.registry.publish(&record);
             drop(guard);
         };
         tokio::join!(biased; host.device_removed(&record.host_if), end_of_attach);

@@ -4,6 +4,7 @@ use std::net::Ipv4Addr;
 
 use anyhow::{Result, ensure};
 use api::{catalog, routes};
+use ipnetwork::Ipv4Network;
 use lab::requirement::Kernel;
 use lab::topology::{Container, Host, Lab};
 use lab::wait::{PATIENCE, wait_until};
@@ -26,7 +27,7 @@ pub(crate) const NOMAD: Scenario = Scenario::new(
 
 pub(crate) const PODS: Scenario = Scenario::new(
     "cni-pods",
-    "policies hold for pods without a uid and after a forced deletion; failed starts show, and STATUS does not hang",
+    "policies hold for pods without a uid; failed starts show, STATUS does not hang, and a pod awaits its address",
     pods,
 ).on(Kernel::OwnFirst);
 
@@ -95,7 +96,44 @@ fn pods(lab: &mut Lab) -> Result<()> {
     db.wait_reach(&web)?;
 
     send(&host, &routes::UPDATE_CLUSTER, &json!({"replaces": true}))?;
-    failures_show(&host, &lab.container("late")?)
+    failures_show(&host, &lab.container("late")?)?;
+    addresses_outlast_a_restart(&host, [&lab.container("kept")?, &lab.container("job")?])
+}
+
+/// weave-kube tells nothing after the restart, as on a node that does not reach the API server yet
+fn addresses_outlast_a_restart(host: &Host, [kept, job]: [&Container; 2]) -> Result<()> {
+    let avoided: Ipv4Network = "10.32.0.0/24".parse()?;
+    send(
+        host,
+        &routes::SET_CLUSTER_ADDRESSES,
+        &json!({"avoided_ranges": [avoided]}),
+    )?;
+    let described = json!([{"pod": "shop/db-0", "uid": "1-1", "owner": "StatefulSet/db"}]);
+    send(host, &routes::DESCRIBE_PODS, &described)?;
+    let runtime = Runtime {
+        arguments: "K8S_POD_NAMESPACE=shop;K8S_POD_NAME=db-0;K8S_POD_UID=1-1",
+        ..Runtime::new(host)?
+    };
+    let first = address_of(&runtime.ok("ADD", (kept, "eth0"), &json!({}))?)?;
+    runtime.ok("DEL", (kept, "eth0"), &json!({}))?;
+
+    host.restart_with(&[])?;
+    runtime.fails(
+        "ADD",
+        (kept, "eth0"),
+        &json!({}),
+        (11, "is reserved as shop/db-0"),
+    )?;
+    let of_job = Runtime {
+        arguments: "K8S_POD_NAMESPACE=shop;K8S_POD_NAME=job;K8S_POD_UID=2-2",
+        ..Runtime::new(host)?
+    };
+    let automatic = address_of(&of_job.ok("ADD", (job, "eth0"), &json!({}))?)?;
+    ensure!(!avoided.contains(automatic.parse()?), "a pod has got {automatic}");
+    send(host, &routes::DESCRIBE_PODS, &described)?;
+    let second = address_of(&runtime.ok("ADD", (kept, "eth0"), &json!({}))?)?;
+    ensure!(first == second, "the pod had {first}, and has {second}");
+    recovers(host)
 }
 
 fn failures_show(host: &Host, container: &Container) -> Result<()> {

@@ -220,7 +220,7 @@ mod tests {
     use super::*;
 
     /// Routes with the method POST that leave nothing to compare
-    fn without_rows() -> [&'static str; 24] {
+    fn without_rows() -> [&'static str; 25] {
         [
             // It stores what a stop does.
             routes::STOP_FOR_RESTART.path,
@@ -247,6 +247,8 @@ mod tests {
             routes::DOCKER_STATE.path,
             // weave-kube repeats it at each start of weaved.
             routes::DESCRIBE_PODS.path,
+            // The scenario `cni-pods` shows that they last.
+            routes::SET_CLUSTER_ADDRESSES.path,
             // An answer serves only the start that waits for it.
             routes::AWAIT_POD_LOOKUPS.path,
             routes::ANSWER_POD_LOOKUP.path,

@@ -78,6 +78,25 @@ fn a_wide_route_spares_the_own_host_and_without_a_selector_its_lan() {
 }
 
 #[test]
+fn pods_reach_the_hosts_of_their_cluster_without_a_route() {
+    let mut pod = record(Some(billing()));
+    pod.pod = Some("shop/billing".to_owned());
+    pod.pod_labels = Some(billing());
+    pod.routes = vec![api::InterfaceRoute {
+        destination: "0.0.0.0/0".parse().unwrap(),
+        gateway: Some([10, 32, 0, 1].into()),
+        metric: 0,
+    }];
+    let mut view = view(|_floating| {});
+    let covered = IpAddr::from([192, 168, 50, 9]);
+    let elsewhere = IpAddr::from([192, 0, 2, 9]);
+    view.cluster_hosts = Arc::new([covered, elsewhere].into());
+    let routing = view.routing_of_pods(&"weave".parse().unwrap(), [&pod].into_iter());
+    let exempt = routing.unwrap().exempt;
+    assert!(exempt.contains(&covered.into()) && !exempt.contains(&elsewhere.into()));
+}
+
+#[test]
 fn a_selected_container_outside_all_known_subnets_is_refused() {
     let routing = routing(Some(billing()), |floating| {
         floating.subnets.clear();
