@@ -1,7 +1,8 @@
-//! The connections that policies have forbidden, for events and metrics.
+//! The connections that policies have forbidden, for events, the log and metrics.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::time::Instant;
+use std::net::IpAddr;
+use std::time::{Duration, Instant};
 
 use api::{Denial, DualStackDenial, PolicyMode, PortProtocol};
 use model::{Bucket, Rate};
@@ -15,6 +16,13 @@ pub(super) const EVENTS: Rate = Rate {
     per_second: 10.0,
     burst: 50.0,
 };
+/// Rate of lines in the log, which a disk has to hold for weeks
+const LINES: Rate = Rate {
+    per_second: 1.0,
+    burst: 50.0,
+};
+/// Interval of the lines that count what the log has left out
+const SUMMARY: Duration = Duration::from_secs(10);
 /// Number of events that are kept
 pub(super) const KEPT: usize = 256;
 /// Time in which a connection gets no second event, in milliseconds
@@ -26,6 +34,9 @@ const PORTS: usize = 256;
 pub(super) struct Denials {
     latest: VecDeque<(Opening, Denial)>,
     bucket: Option<Bucket>,
+    lines: Option<Bucket>,
+    /// Number of reported packets without a line since the last summary
+    unlogged: u64,
     /// By protocol and port; no port stands for all further ones
     counts: BTreeMap<(PortProtocol, Option<u16>), u64>,
 }
@@ -69,6 +80,7 @@ impl Policies {
                 .get_or_insert_with(|| Bucket::full(EVENTS, now))
                 .take(EVENTS, now)
         {
+            denials.unlogged += 1;
             return;
         }
         let denial = Denial {
@@ -82,6 +94,87 @@ impl Policies {
         if denials.latest.len() == KEPT {
             denials.latest.pop_front();
         }
+        let lines = denials.lines.get_or_insert_with(|| Bucket::full(LINES, now));
+        let line = lines.take(LINES, now).then(|| describe(opening, &denial));
+        denials.unlogged += u64::from(line.is_none());
         denials.latest.push_back((opening, denial));
+        drop(denials);
+        if let Some(line) = line {
+            log::info!("{line}");
+        }
+    }
+
+    /// Logs how many denials have got no line, until it is dropped
+    pub(super) async fn summarize_denials(&self) {
+        loop {
+            tokio::time::sleep(SUMMARY).await;
+            let unlogged = std::mem::take(&mut lock(&self.0.denials).unlogged);
+            if unlogged > 0 {
+                log::info!(
+                    "policies denied at least {unlogged} more packets in {} s, which are repeats or exceed the rate of \
+                     the log; weavectl status has the total",
+                    SUMMARY.as_secs()
+                );
+            }
+        }
+    }
+}
+
+/// Returns the line of the log for a denial, with the reason of each end that forbids the connection
+fn describe(opening: Opening, denial: &Denial) -> String {
+    let verdict = &denial.verdict;
+    let (from, to): (IpAddr, IpAddr) = match opening {
+        Opening::Ipv4(attempt) => (attempt.from.into(), attempt.to.into()),
+        Opening::Ipv6(attempt) => (attempt.from.into(), attempt.to.into()),
+    };
+    let end = |name: &str, address: IpAddr| {
+        if name.parse() == Ok(address) {
+            name.to_owned()
+        } else {
+            format!("{name} ({address})")
+        }
+    };
+    let verb = if denial.dropped { "denied" } else { "would deny" };
+    let mut line = format!(
+        "policies {verb} {} from {} to {}",
+        verdict.attempt.service(),
+        end(&verdict.egress.name, from),
+        end(&verdict.ingress.name, to)
+    );
+    for (reason, allows) in verdict.reasons() {
+        if !allows {
+            line = format!("{line}; {reason}");
+        }
+    }
+    line
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_line_has_both_ends_and_the_policy() {
+        let policy = json!({"namespace": "shop", "name": "only-web"});
+        let reason =
+            "ingress of shop/db: isolated by shop/only-web, and no rule allows this peer and tcp/5432";
+        for (client, dropped, expected) in [
+            ("jobs/a", true, "denied tcp/5432 from jobs/a (10.32.0.1)"),
+            ("10.32.0.1", false, "would deny tcp/5432 from 10.32.0.1"),
+        ] {
+            let denial = json!({"unix_ms": 0, "dropped": dropped, "verdict": {
+                "attempt": {"from": "10.32.0.1", "to": "10.32.0.2", "protocol": 6, "port": 5432},
+                "allowed": false,
+                "egress": {"name": client, "ruling": "open"},
+                "ingress": {"name": "shop/db", "ruling": "isolated", "policies": [policy]},
+            }});
+            let denial: Denial = serde_json::from_value(denial).unwrap();
+            assert_eq!(
+                describe(Opening::Ipv4(denial.verdict.attempt), &denial),
+                format!("policies {expected} to shop/db (10.32.0.2); {reason}")
+            );
+        }
     }
 }

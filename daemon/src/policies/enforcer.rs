@@ -106,18 +106,14 @@ impl Policies {
                 self.record_denial(Opening::Ipv4(attempt));
             }
         };
-        let followers = (
-            self.remove_leftovers(),
-            self.take_notices(noticed),
-            self.confirm(),
-        );
         tokio::join!(
             enforcer.run(),
             read,
             record,
-            followers.0,
-            followers.1,
-            followers.2
+            self.remove_leftovers(),
+            self.take_notices(noticed),
+            self.confirm(),
+            self.summarize_denials()
         );
     }
 }

@@ -239,6 +239,10 @@ impl<'a> Paths<'a> {
                     .with_context(|| format!("with policies, {what}"))?;
             }
         }
+        self.cluster.wait(
+            "kubectl --namespace kube-system logs --selector name=weave-net --tail -1 |
+                 grep 'denied tcp/80 from default/b .* to default/a .* isolated by default/a'",
+        )?;
         let newest = self
             .cluster
             .profile

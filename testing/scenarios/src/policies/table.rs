@@ -273,6 +273,11 @@ fn explains(near: &Host, far: &Host) -> Result<()> {
     }
     let expected = "policy other -> db icmp: dropped; ingress of db: isolated by default/db";
     wait_until(expected, PATIENCE, || Ok(events.printed().contains(expected)))?;
+    let logged = "policies denied .* from other (.*) to db (.*); ingress of db: isolated by default/db";
+    for line in [logged, "policies denied at least [0-9]* more packets"] {
+        let search = format!("grep '{line}' '{}'", near.log_file().display());
+        wait_for(&search, PATIENCE, || near.sh(&search).map(Look::Done))?;
+    }
     let metrics = near.sh(&format!(
         "curl --silent --unix-socket {} http://weaved/metrics",
         near.socket().display()
