@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -92,18 +92,18 @@ fn install(
     let socket = Some(&socket).filter(|socket| *socket != Path::new(api::DEFAULT_SOCKET));
     let installed = places.bin_dir.join(NAMES[0]);
     if copy {
-        if installed.is_symlink() || fs::read(&installed).ok() != Some(fs::read(&plugin)?) {
-            replace(&installed, |new| {
-                fs::copy(&plugin, new).and_then(|_bytes| fs::File::open(new)?.sync_all())
-            })?;
-        }
+        copy_program(&plugin, &installed)?;
     } else if std::path::absolute(&installed)? != plugin {
         // A link follows the upgrades of the package.
-        replace(&installed, |new| symlink(&plugin, new))?;
+        link(&plugin, &installed)?;
     }
-    let loopback = Some(&LOOPBACK).filter(|name| fs::symlink_metadata(places.bin_dir.join(name)).is_err());
-    for name in NAMES[1..].iter().chain(loopback) {
-        replace(&places.bin_dir.join(name), |new| symlink(NAMES[0], new))?;
+    for name in &NAMES[1..] {
+        unless_read_only(link(Path::new(NAMES[0]), &places.bin_dir.join(name)))?;
+    }
+    let loopback = places.bin_dir.join(LOOPBACK);
+    if fs::symlink_metadata(&loopback).is_err() || is_stand_in(&loopback) {
+        // No link: whoever copies the real plugin here later would write through it, into weave-cni.
+        unless_read_only(copy_program(&plugin, &loopback))?;
     }
     // Last, because a runtime takes it to mean that the network is ready.
     if !places.no_conf {
@@ -114,7 +114,7 @@ fn install(
         configure(places, &fields, newest, copy)?;
     }
     if find_program("podman")?.is_some() {
-        replace(Path::new(DRIVER), |new| symlink(&plugin, new))?;
+        link(&plugin, Path::new(DRIVER))?;
         let option = socket.map(|socket| format!("--opt=socket={}", socket.display()));
         let mut line = vec!["network", "create", "--driver=weave", "weave"];
         line.extend(option.as_deref());
@@ -140,7 +140,7 @@ fn uninstall(places: &Places) -> Result<()> {
         remove(Path::new(DRIVER))?;
     }
     let loopback = places.bin_dir.join(LOOPBACK);
-    if fs::read_link(&loopback).is_ok_and(|target| target == Path::new(NAMES[0])) {
+    if is_stand_in(&loopback) {
         remove(&loopback)?;
     }
     let packaged = find_program(NAMES[0])?;
@@ -219,10 +219,58 @@ fn precedent(conf_dir: &Path) -> Option<PathBuf> {
     Some(first).filter(|first| fs::read(first).is_ok_and(|bytes| list::is_foreign(&bytes)))
 }
 
+/// Returns true if a file is weave-cni under another name: a copy of any version, or the link of an earlier one
+fn is_stand_in(file: &Path) -> bool {
+    if let Ok(target) = fs::read_link(file) {
+        return target == Path::new(NAMES[0]);
+    }
+    let mut version = Command::new(file);
+    version
+        .arg("--version")
+        .env_remove("CNI_COMMAND")
+        .stdin(Stdio::null());
+    version
+        .output()
+        .is_ok_and(|output| output.stdout.starts_with(b"weave-cni "))
+}
+
+/// Makes a file an executable copy of a program, unless it is one
+fn copy_program(program: &Path, copy: &Path) -> Result<()> {
+    let is_executable = fs::symlink_metadata(copy)
+        .is_ok_and(|found| found.is_file() && found.permissions().mode() & 0o100 != 0);
+    if is_executable && fs::read(copy).ok() == Some(fs::read(program)?) {
+        return Ok(());
+    }
+    replace(copy, |new| {
+        fs::copy(program, new).and_then(|_bytes| fs::File::open(new)?.sync_all())
+    })
+}
+
+/// Makes a path a symbolic link, unless it is that one
+fn link(target: &Path, path: &Path) -> Result<()> {
+    if fs::read_link(path).is_ok_and(|present| present == target) {
+        return Ok(());
+    }
+    replace(path, |new| symlink(target, new))
+}
+
+/// Only warns about a further name of the plugin in a read-only directory, whose owner has chosen the files
+fn unless_read_only(outcome: Result<()>) -> Result<()> {
+    let kind = |error: &anyhow::Error| error.downcast_ref().map(io::Error::kind);
+    match outcome {
+        Err(error) if kind(&error) == Some(ErrorKind::ReadOnlyFilesystem) => {
+            print::warning(&format!("{error:#}"));
+            Ok(())
+        }
+        outcome => outcome,
+    }
+}
+
 /// Replaces a file in one step; `make` creates it under another name
 fn replace(path: &Path, make: impl FnOnce(&Path) -> io::Result<()>) -> Result<()> {
     let new = path.with_extension("new");
-    remove(&new)?;
+    // A read-only file system refuses even the removal of a file that it lacks.
+    let _reported_below = remove(&new);
     let directory = path.parent().map_or(Ok(()), fs::create_dir_all);
     let replaced = directory
         .and_then(|()| make(&new))

@@ -41,7 +41,16 @@ fn act(lab: &mut Lab) -> Result<()> {
     ensure!(printed.contains(&format!("Address: {web}")), "{printed}");
     ensure!(host_ends(&host1)?.is_empty(), "the container has left a device");
 
+    // A read-only directory with the right files needs no change, and the real loopback replaces only its stand-in.
+    host1.sh("mount -o remount,ro /opt")?;
+    host1.ctl(&["cni", "install"])?;
+    host1.sh(&format!(
+        "mount -o remount,rw /opt; test ! -L /opt/cni/bin/loopback; cp {REFERENCE}/loopback /opt/cni/bin/"
+    ))?;
+    host1.ctl(&["cni", "install"])?;
+
     host1.ctl(&["cni", "uninstall"])?;
+    host1.sh(&format!("cmp {REFERENCE}/loopback /opt/cni/bin/loopback"))?;
     let left = host1.sh("find /etc/cni /opt/cni -name '*weave*'")?;
     ensure!(left.is_empty(), "uninstall has left {left}");
     Ok(())
