@@ -12,7 +12,7 @@ use model::Ipv6Prefix;
 use crate::handover::ALL_AT_ONCE;
 use crate::nodes::Nodes;
 use crate::notices::Reason;
-use crate::ranges::{Surroundings, exceeded_parts, ipv6_pod_range};
+use crate::ranges::{Guess, Surroundings, guess, ipv6_pod_range};
 use crate::settings::Password;
 use crate::shared::{Shared, is_name_of_other_cluster};
 use crate::supervisor::Run;
@@ -103,13 +103,20 @@ fn compare_plan(agent: &Agent, planned: &Shared, survey: &Survey) {
 }
 
 fn report_guess(agent: &Agent, range: Ipv4Network, survey: &Survey, nodes: &Nodes) {
-    let spanned = exceeded_parts(range, survey, nodes).filter(|_spanned| agent.settings.range.is_none());
-    let text = spanned.map(|spanned| {
-        format!(
+    let guess = guess(range, survey, nodes).filter(|_guess| agent.settings.range.is_none());
+    let text = match guess {
+        Some(Guess::Exceeds(spanned)) => Some(format!(
             "the range {range} of the pods is a guess from the podCIDRs of the Nodes, which span only {spanned}, and \
              it hides any other host in it; set IPALLOC_RANGE to {range} if that is right, or {CHANGE_RANGE}"
-        )
-    });
+        )),
+        // During a move, kube-proxy is meant to have another range.
+        Some(Guess::Unconfirmed) if agent.settings.move_from.is_none() => Some(format!(
+            "the range {range} of the pods is a guess, because the cluster does not tell that of kube-proxy; with \
+             another one, kube-proxy masquerades the clients of Services, which policies then do not recognize; set \
+             IPALLOC_RANGE to {range} if its clusterCIDR is that or empty, or {CHANGE_RANGE}"
+        )),
+        Some(Guess::Unconfirmed) | None => None,
+    };
     let is_usual = USUAL_RANGES.contains(&range.to_string().as_str());
     agent
         .notices

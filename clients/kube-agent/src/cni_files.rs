@@ -1,15 +1,19 @@
 //! The files by which the runtime of this node finds the network.
 
+use std::collections::BTreeMap;
 use std::fs;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use cni::{Version, list};
 use tokio::process::Command;
 
 use crate::Agent;
+use crate::mounts::Mounts;
 use crate::notices::Reason;
+use crate::probe::Verdict;
 use crate::state::absent_is_ok;
 
 /// Directories of the node's CNI plugins and configurations, as the pod has them
@@ -21,6 +25,9 @@ const MOVED_FILE: &str = "00-weave.conflist";
 
 const OUR_FILES: [&str; 2] = [MOVED_FILE, list::FILE];
 
+/// Time in which a runtime reads a new list, and kubelet reports that
+const LOADING: Duration = Duration::from_secs(30);
+
 /// Our list of plugins, as it should be
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum List {
@@ -31,53 +38,51 @@ enum List {
     Untouched,
 }
 
-/// The last installation, and the times of the last changes of the files after it
+/// The files of both directories, each with its inode and the time of its last change, which no program can set back
+type Files = BTreeMap<PathBuf, (u64, i64, i64)>;
+
+/// The state of the node's files
 #[derive(Debug, Default)]
-pub(crate) struct Installed(Option<(List, Version, Vec<Option<SystemTime>>)>);
+pub(crate) struct Installed {
+    /// The last installation, and the files before it
+    last: Option<(List, Version, Files)>,
+    /// The time since which the runtime has no network although it has our list
+    unread_since: Option<Instant>,
+}
 
 impl Installed {
-    /// Installs the files, and again after a change: another program may add a plugin, or remove our files
+    /// Makes the runtime run our plugin, whatever has happened to the files, and reports what that cannot mend
     pub(crate) async fn refresh(&mut self, agent: &Agent) -> Result<()> {
         let list = wanted(agent);
         let newest = newest_version(agent);
-        if self.0 == Some((list, newest, changes())) {
-            return Ok(());
+        // A change during the installation, also one of its own, leads to another, which finds nothing to do.
+        let present = Some((list, newest, files()));
+        if self.last != present {
+            install(agent, list, newest).await?;
+            report(agent, list);
+            self.last = present;
         }
-        let grace = format!(
-            "--set=statusGraceSeconds={}",
-            agent.settings.status_grace.as_secs()
-        );
-        let hairpin = agent
-            .settings
-            .hairpin
-            .map(|is_on| format!("--set=hairpinMode={is_on}"));
-        let file = match list {
-            List::In(name) => format!("--conf-file={name}"),
-            List::Absent | List::Untouched => "--no-conf".to_owned(),
-        };
-        let mut line = vec!["install", "--copy", "--set=kubernetes=true", &grace, &file];
-        line.extend(["--max-cni-version", newest.name()]);
-        line.extend(hairpin.as_deref());
-        if list == List::In(MOVED_FILE) {
-            inherit_list()?;
-        }
-        weavectl(&line).await?;
-        if let List::In(ours) = list
-            && let Err(error) = limit_copy(ours, newest)
-        {
-            log::warn!("{error:#}");
-        }
-        if list == List::Absent && other_network_stands_alone() {
-            remove_lists()?;
-        }
-        report(agent, list);
-        self.0 = Some((list, newest, changes()));
+        self.report_unread(agent, list);
         Ok(())
+    }
+
+    fn report_unread(&mut self, agent: &Agent, list: List) {
+        let nodes = agent.nodes.borrow().clone().unwrap_or_default();
+        let lacks_cni = nodes.0.get(&agent.settings.node).is_some_and(|own| own.lacks_cni);
+        let since = self.unread_since.unwrap_or_else(Instant::now);
+        self.unread_since = (lacks_cni && matches!(list, List::In(_))).then_some(since);
+        let text = "no pod can start, because the runtime has not found the CNI configuration that weave-kube has \
+                    installed; set the chart's value distribution, or cni.confDir and cni.binDir to the directories \
+                    of the runtime (docs/kubernetes-distributions.md)";
+        let is_unread = self.unread_since.is_some_and(|since| since.elapsed() > LOADING);
+        agent
+            .notices
+            .set(Reason::ListUnread, is_unread.then(|| text.to_owned()));
     }
 
     /// Fails if the runtime takes the file of another network although it should take ours
     pub(crate) fn check_precedence(&self) -> Result<()> {
-        let Some((List::In(ours), ..)) = &self.0 else {
+        let Some((List::In(ours), ..)) = &self.last else {
             return Ok(());
         };
         let Some(first) = winner(ours) else {
@@ -94,6 +99,52 @@ impl Installed {
     }
 }
 
+async fn install(agent: &Agent, list: List, newest: Version) -> Result<()> {
+    let grace = format!(
+        "--set=statusGraceSeconds={}",
+        agent.settings.status_grace.as_secs()
+    );
+    let hairpin = agent
+        .settings
+        .hairpin
+        .map(|is_on| format!("--set=hairpinMode={is_on}"));
+    let file = match list {
+        List::In(name) => format!("--conf-file={name}"),
+        List::Absent | List::Untouched => "--no-conf".to_owned(),
+    };
+    let mut line = vec!["install", "--copy", "--set=kubernetes=true", &grace, &file];
+    line.extend(["--max-cni-version", newest.name()]);
+    line.extend(hairpin.as_deref());
+    if list == List::In(MOVED_FILE) {
+        inherit_list()?;
+    }
+    weavectl(&line).await?;
+    if let List::In(ours) = list
+        && let Err(error) = limit_copy(ours, newest)
+    {
+        log::warn!("{error:#}");
+    }
+    if list == List::Absent && other_network_stands_alone() {
+        remove_lists()?;
+    }
+    Ok(())
+}
+
+/// Fails if the node has replaced a directory, which only a restart of this container cures
+pub(crate) fn check_mounts(agent: &Agent, first: &Mounts) -> Verdict {
+    let present = Mounts::now();
+    let stale = if present.is_stale(PLUGINS, first) {
+        "plugins"
+    } else if agent.settings.writes_list && present.is_stale(CONFIGURATIONS, first) {
+        "configurations"
+    } else {
+        return Ok(());
+    };
+    Err(format!(
+        "the node's directory of CNI {stale} was replaced; kubelet restarts this container, which then fills the new one"
+    ))
+}
+
 /// Removes the plugins, and the list unless it is the operator's
 pub(crate) async fn uninstall(agent: &Agent) -> Result<()> {
     if agent.settings.writes_list {
@@ -104,13 +155,13 @@ pub(crate) async fn uninstall(agent: &Agent) -> Result<()> {
 
 /// Tells the other tasks what the files mean for new pods
 fn report(agent: &Agent, list: List) {
-    let lacks_portmap =
-        matches!(list, List::In(_)) && fs::symlink_metadata(Path::new(PLUGINS).join("portmap")).is_err();
-    let text =
-        "this node lacks the CNI plugin portmap, so hostPort has no effect; install it beside weave-cni";
+    let lacks_portmap = matches!(list, List::In(_)) && lacks_plugin("portmap");
+    let text = "this node lacks the CNI plugin portmap, so hostPort has no effect; install it beside weave-cni \
+                (docs/kubernetes-distributions.md)";
     agent
         .notices
         .set(Reason::NoHostPorts, lacks_portmap.then(|| text.to_owned()));
+    agent.notices.set(Reason::PluginMissing, missing_plugin());
     let has_list = OUR_FILES.into_iter().map(configuration).any(|file| file.exists());
     // The values of a cluster that moves may have been copied to a new one.
     let has_no_network = list == List::Absent && !has_list && list::first(other_files()).is_none();
@@ -123,6 +174,27 @@ fn report(agent: &Agent, list: List) {
     agent
         .is_default_network
         .send_replace((list != List::Untouched).then_some(is_default));
+}
+
+/// Describes a plugin that the runtime would run beside ours, and that the node lacks
+///
+/// Its entry stays, because the pods would silently run without a hostPort or without their mesh.
+fn missing_plugin() -> Option<String> {
+    let first = list::first(file_names())?;
+    let bytes = fs::read(configuration(&first)).ok()?;
+    let plugins = list::parse(&bytes).ok()??;
+    let missing = list::programs(&plugins).find(|name| lacks_plugin(name))?;
+    (!list::is_foreign(&bytes)).then(|| {
+        format!(
+            "no pod can start, because {first} names the CNI plugin {missing:?}, which this node lacks; install or \
+             link it beside weave-cni, or remove its entry"
+        )
+    })
+}
+
+/// A link counts as a plugin, since this container cannot follow it to other directories of the node
+fn lacks_plugin(name: &str) -> bool {
+    fs::symlink_metadata(Path::new(PLUGINS).join(name)).is_err()
 }
 
 fn wanted(agent: &Agent) -> List {
@@ -224,20 +296,22 @@ fn configuration(name: &str) -> PathBuf {
     Path::new(CONFIGURATIONS).join(name)
 }
 
-fn other_files() -> impl Iterator<Item = String> {
+fn file_names() -> impl Iterator<Item = String> {
     let entries = fs::read_dir(CONFIGURATIONS).into_iter().flatten().flatten();
-    let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
-    names.filter(|name| !OUR_FILES.contains(&name.as_str()))
+    entries.filter_map(|entry| entry.file_name().into_string().ok())
 }
 
-fn changes() -> Vec<Option<SystemTime>> {
-    let paths = [PLUGINS, CONFIGURATIONS]
-        .map(PathBuf::from)
-        .into_iter()
-        .chain(OUR_FILES.map(configuration));
-    paths
-        .map(|path| fs::metadata(path).and_then(|it| it.modified()).ok())
-        .collect()
+fn other_files() -> impl Iterator<Item = String> {
+    file_names().filter(|name| !OUR_FILES.contains(&name.as_str()))
+}
+
+fn files() -> Files {
+    let directories = [PLUGINS, CONFIGURATIONS].into_iter().flat_map(fs::read_dir);
+    let with_version = |entry: fs::DirEntry| {
+        let found = entry.metadata().ok()?;
+        Some((entry.path(), (found.ino(), found.ctime(), found.ctime_nsec())))
+    };
+    directories.flatten().flatten().filter_map(with_version).collect()
 }
 
 fn remove_lists() -> Result<()> {

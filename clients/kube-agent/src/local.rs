@@ -5,7 +5,10 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use api::{AddressSpec, ConnectRequest, ExposeRequest, ExposeScope, HideRequest, IpamStatus, routes};
+use api::{
+    AddressSpec, ClusterAddresses, ConnectRequest, ExposeRequest, ExposeScope, HideRequest, IpamStatus,
+    routes,
+};
 use ipnetwork::IpNetwork;
 use model::Target;
 use options::Ipv6Choice;
@@ -13,10 +16,11 @@ use tokio::time::sleep;
 
 use crate::cni_files::Installed;
 use crate::handover::{ensure_harmless, first_error, neighbors};
+use crate::notices::Reason;
 use crate::probe::Verdict;
 use crate::state::Mark;
 use crate::supervisor::Run;
-use crate::{Agent, agreement, rehearsal};
+use crate::{Agent, agreement, cluster_addresses, rehearsal};
 
 /// Intervals of the checks, before and after the node is ready
 const SOON: Duration = Duration::from_millis(500);
@@ -33,6 +37,7 @@ const RECONNECTION: Duration = Duration::from_secs(30);
 struct Done {
     pid: u32,
     targets: Option<Vec<Target>>,
+    addresses: Option<ClusterAddresses>,
     is_exposed: bool,
     is_rehearsed: bool,
     is_agreed: bool,
@@ -46,6 +51,7 @@ pub(crate) async fn run(agent: &Agent) -> Infallible {
     let mut done = Done::default();
     let mut runs = agent.run.subscribe();
     let mut nodes = agent.nodes.subscribe();
+    let mut external_nodes = agent.external_nodes.subscribe();
     let mut has_been_ready = false;
     loop {
         let run = *runs.borrow_and_update();
@@ -68,6 +74,8 @@ pub(crate) async fn run(agent: &Agent) -> Infallible {
                 tokio::select! {
                     outcome = set_up(agent, &mut done) => outcome.map_err(|error| format!("{error:#}")),
                     _other_run = runs.changed() => continue,
+                    // The node's address may be waiting for the peers at these targets.
+                    _other_targets = external_nodes.changed() => continue,
                 }
             }
         };
@@ -91,6 +99,13 @@ fn awaited(agent: &Agent) -> &'static str {
 }
 
 fn publish(agent: &Agent, verdict: &Verdict) {
+    // weaved sees only that its peers are missing, and would advise to remove them.
+    let cause = agent.notices.get(Reason::NodeAddresses);
+    let verdict = &verdict.clone().map_err(|reason| match cause {
+        Some(cause) if agent.awaits_allocation.load(Ordering::Relaxed) => cause,
+        Some(cause) => format!("{reason}; {cause}"),
+        None => reason,
+    });
     match (verdict, agent.readiness.send_replace(verdict.clone())) {
         (Ok(()), Err(_reason)) => log::info!("the node is ready for pods"),
         (Err(reason), before) if before != *verdict => log::info!("not ready: {reason}"),
@@ -113,6 +128,15 @@ async fn set_up(agent: &Agent, done: &mut Done) -> Result<()> {
         done.targets = Some(request.peers);
     }
     ensure!(health.ready, "weaved is {}", health.why.unwrap_or_default());
+    if let Some(addresses) = cluster_addresses::known(agent)
+        && done.addresses.as_ref() != Some(&addresses)
+    {
+        // They are in force even if they are not stored, and weaved reports a failing disk by itself.
+        match weaved.call_with(&routes::SET_CLUSTER_ADDRESSES, &addresses).await {
+            Ok(()) => done.addresses = Some(addresses),
+            Err(error) => log::debug!("weaved has not stored the addresses of the cluster: {error}"),
+        }
+    }
     let ipam = allocation(agent).await?;
     if let Some(refusal) = ipam.refusal() {
         bail!(refusal);
@@ -147,7 +171,12 @@ async fn set_up(agent: &Agent, done: &mut Done) -> Result<()> {
 
 fn targets(agent: &Agent) -> Option<Vec<Target>> {
     agent.settings.peers.clone().or_else(|| {
-        let addresses = agent.nodes.borrow().as_ref()?.targets(&agent.settings.node);
+        let external = agent.external_nodes.borrow();
+        let addresses = agent
+            .nodes
+            .borrow()
+            .as_ref()?
+            .targets(&agent.settings.node, &external);
         let target = |address: std::net::IpAddr| Target {
             host: address.to_string(),
             port: None,

@@ -15,10 +15,12 @@ mod agreement;
 mod annotations;
 mod api_server;
 mod cluster;
+mod cluster_addresses;
 mod cni_files;
 mod handover;
 mod host;
 mod local;
+mod mounts;
 mod nodes;
 mod notices;
 mod plan;
@@ -26,6 +28,7 @@ mod pod_list;
 mod policies;
 mod probe;
 mod ranges;
+mod reach;
 mod record;
 mod registry;
 mod rehearsal;
@@ -39,6 +42,7 @@ mod survey;
 mod turn;
 mod uninstall;
 
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -50,6 +54,7 @@ use ipnetwork::Ipv6Network;
 use options::LogOptions;
 use tokio::sync::watch;
 
+use crate::cluster_addresses::NamespaceRanges;
 use crate::handover::Predecessor;
 use crate::nodes::Nodes;
 use crate::notices::Notices;
@@ -73,7 +78,7 @@ struct Args {
 enum Command {
     /// Succeed if pods of this node get their network
     Ready,
-    /// Succeed unless weave-kube or weaved hangs
+    /// Succeed unless weave-kube or weaved hangs, or the container has lost a directory of its node
     Alive,
     /// Print the Service at an address and its ready endpoints as JSON, for weavectl why
     #[command(hide = true)]
@@ -89,6 +94,10 @@ struct Agent {
     nodes: watch::Sender<Option<Arc<Nodes>>>,
     /// None until the API server has answered
     survey: watch::Sender<Option<Arc<Survey>>>,
+    /// None until the API server has listed the Namespaces
+    namespace_ranges: watch::Sender<Option<NamespaceRanges>>,
+    /// Names of the Nodes that this one reaches only by their ExternalIP
+    external_nodes: watch::Sender<BTreeSet<String>>,
     run: watch::Sender<Run>,
     /// The settings with which weaved has last started
     planned: watch::Sender<Shared>,
@@ -148,7 +157,9 @@ async fn run() -> Result<()> {
     host::make_sysctls_writable();
     let agent = Agent {
         weaved: api_client::Client::new(&settings.socket),
+        external_nodes: watch::Sender::new(reach::stored(&settings.state_dir)),
         settings,
+        namespace_ranges: watch::Sender::new(None),
         nodes: watch::Sender::new(None),
         survey: watch::Sender::new(None),
         run: watch::Sender::new(Run::Starting),
@@ -173,6 +184,8 @@ async fn run() -> Result<()> {
         failed = probe::publish(&agent) => failed,
         never = nodes::follow(api.clone(), &agent.nodes) => match never {},
         never = survey::follow(&agent, api.clone()) => match never {},
+        never = cluster_addresses::follow(api.clone(), &agent.namespace_ranges) => match never {},
+        never = reach::run(&agent) => match never {},
         never = local::run(&agent) => match never {},
         never = advice::run(&agent) => match never {},
         never = policies::run(&agent, api.clone()) => match never {},

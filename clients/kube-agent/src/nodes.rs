@@ -1,6 +1,6 @@
 //! The Nodes of the cluster, reduced to what the network needs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::net::IpAddr;
 use std::pin::pin;
@@ -40,6 +40,10 @@ pub(crate) struct Node {
     pub(crate) uid: String,
     /// InternalIP, or else ExternalIP
     pub(crate) address: Option<IpAddr>,
+    /// Its ExternalIP, if that is another address
+    pub(crate) external: Option<IpAddr>,
+    /// All of its addresses
+    pub(crate) addresses: Vec<IpAddr>,
     /// Its container runtime, such as `containerd://2.1.0`
     pub(crate) runtime: Option<String>,
     /// Its kubelet has stopped reporting
@@ -61,6 +65,8 @@ pub(crate) struct Node {
     pub(crate) labels: api::Labels,
     /// Its kubelet reports that it takes no pods, as during a shutdown
     pub(crate) is_unready: bool,
+    /// The reason is that its runtime has found no network
+    pub(crate) lacks_cni: bool,
 }
 
 /// Nodes by name
@@ -68,24 +74,31 @@ pub(crate) struct Node {
 pub(crate) struct Nodes(pub(crate) BTreeMap<String, Node>);
 
 impl Nodes {
-    /// Returns the addresses to which a Node connects: those that follow it in a ring of all names
-    pub(crate) fn targets(&self, own: &str) -> Vec<IpAddr> {
+    /// Returns the Nodes to which one connects: those that follow it in a ring of all names
+    pub(crate) fn successors(&self, own: &str) -> Vec<(&String, &Node)> {
         let later = self.0.iter().filter(|(name, _node)| name.as_str() > own);
         let earlier = self.0.iter().filter(|(name, _node)| name.as_str() < own);
-        let mut others: Vec<&Node> = later.chain(earlier).map(|(_name, node)| node).collect();
-        others.sort_by_key(|node| node.is_silent);
-        let count = if self.0.len() > FULL_MESH {
+        let mut others = Vec::from_iter(later.chain(earlier));
+        let own = self.0.get(own).and_then(|node| node.address);
+        let is_useless = |node: &Node| node.external.is_none() && [None, own].contains(&node.address);
+        others.sort_by_key(|(_name, node)| (is_useless(node), node.is_silent));
+        others.truncate(if self.0.len() > FULL_MESH {
             TARGETS
         } else {
             FULL_MESH
-        };
+        });
+        others
+    }
+
+    /// Returns the addresses of these successors; `external` are the Nodes whose InternalIP does not work
+    pub(crate) fn targets(&self, own: &str, external: &BTreeSet<String>) -> Vec<IpAddr> {
+        let addresses = self.successors(own).into_iter().filter_map(|(name, node)| {
+            let chosen = node.external.filter(|_address| external.contains(name));
+            chosen.or(node.address)
+        });
         // A Node that was renamed is listed twice for a while.
         let own = self.0.get(own).and_then(|node| node.address);
-        let addresses = others.into_iter().filter_map(|node| node.address);
-        addresses
-            .filter(|address| Some(*address) != own)
-            .take(count)
-            .collect()
+        addresses.filter(|address| Some(*address) != own).collect()
     }
 
     pub(crate) fn has_uid(&self, name: &str, uid: &str) -> bool {
@@ -159,13 +172,23 @@ fn reduce(node: v1::Node) -> (String, Node) {
         .labels
         .as_ref()
         .and_then(|labels| labels.get(MOVED_LABEL));
+    let unready = condition("Ready", "False");
+    let internal = address("InternalIP");
+    let all = status.addresses.iter().flatten();
     let reduced = Node {
         membership: Membership::of_node(&node.metadata),
         routes: annotations::value(&node.metadata, annotations::ROUTES).map(str::to_owned),
         labels: node.metadata.labels.clone().unwrap_or_default(),
-        is_unready: condition("Ready", "False").is_some(),
+        is_unready: unready.is_some(),
+        // kubelet passes this condition of the runtime on only as a part of its message.
+        lacks_cni: unready
+            .and_then(|ready| ready.message.as_ref())
+            .is_some_and(|text| text.contains("NetworkReady=false")),
         uid: node.metadata.uid.unwrap_or_default(),
-        address: address("InternalIP").or_else(|| address("ExternalIP")),
+        address: internal.or_else(|| address("ExternalIP")),
+        external: address("ExternalIP")
+            .filter(|external| internal.is_some_and(|internal| internal != *external)),
+        addresses: all.filter_map(|entry| entry.address.parse().ok()).collect(),
         runtime: status
             .node_info
             .as_ref()
@@ -201,10 +224,10 @@ pub(crate) mod tests {
 
     #[test]
     fn small_cluster_is_a_full_mesh_and_a_large_one_a_ring() {
-        assert_eq!(cluster(1).targets("n00"), [] as [IpAddr; 0]);
-        assert_eq!(cluster(32).targets("n07").len(), 31);
+        assert_eq!(cluster(1).targets("n00", &BTreeSet::new()), [] as [IpAddr; 0]);
+        assert_eq!(cluster(32).targets("n07", &BTreeSet::new()).len(), 31);
         assert_eq!(
-            cluster(33).targets("n30"),
+            cluster(33).targets("n30", &BTreeSet::new()),
             [31, 32, 0, 1].map(|n| IpAddr::from([10, 0, 0, n]))
         );
     }
@@ -219,7 +242,7 @@ pub(crate) mod tests {
             .skip(1)
             .for_each(|node| node.is_silent = true);
         assert_eq!(
-            nodes.targets("n00")[..2],
+            nodes.targets("n00", &BTreeSet::new())[..2],
             [38, 39].map(|n| IpAddr::from([10, 0, 0, n]))
         );
     }
@@ -245,5 +268,15 @@ pub(crate) mod tests {
         ]}});
         let (name, node) = reduce(serde_json::from_value(node).unwrap());
         assert_eq!((name.as_str(), node.address), ("a", Some([10, 0, 0, 1].into())));
+
+        let nodes = Nodes([(name.clone(), node)].into());
+        assert_eq!(
+            nodes.targets("b", &BTreeSet::new()),
+            [IpAddr::from([10, 0, 0, 1])]
+        );
+        assert_eq!(
+            nodes.targets("b", &[name].into()),
+            [IpAddr::from([203, 0, 113, 1])]
+        );
     }
 }

@@ -24,7 +24,7 @@ pub(crate) enum Reason {
     Ipv6RangeDiffers,
     /// kube-proxy has `detectLocalMode: NodeCIDR`
     ProxyGoesByNode,
-    /// The range is larger than the podCIDRs from which it was guessed
+    /// Neither the operator nor kube-proxy has told the range
     RangeGuessed,
     /// The same for a range that is the default of a common distribution, and so very likely right
     UsualRangeGuessed,
@@ -38,6 +38,16 @@ pub(crate) enum Reason {
     ClusterUnread,
     /// The plugin portmap is missing
     NoHostPorts,
+    /// The runtime would run a plugin that the node lacks
+    PluginMissing,
+    /// kubelet reports that the runtime has no network, although our list is installed
+    ListUnread,
+    /// This node meets no other one, and the addresses of the Nodes are the cause
+    NodeAddresses,
+    /// Some Nodes are reached by their ExternalIP
+    ExternalAddresses,
+    /// A pod has an address in the range of another Namespace
+    NamespaceRangeUsed,
     RouteRefused,
     /// This node advertises a route that its own pods do not accept
     RouteNotAccepted,
@@ -49,7 +59,15 @@ impl Reason {
         match self {
             Self::NotStarted => Some("WeaveNotStarted"),
             Self::UpdateStopped => Some("WeaveUpdateStopped"),
-            Self::RangeCollides | Self::NoOtherNetwork | Self::PrefixCollides | Self::PasswordUnused => None,
+            Self::RangeCollides
+            | Self::NoOtherNetwork
+            | Self::PrefixCollides
+            | Self::PasswordUnused
+            | Self::PluginMissing
+            | Self::ListUnread => None,
+            Self::NodeAddresses => Some("WeaveNodesUnreachable"),
+            Self::ExternalAddresses => Some("WeaveUsesExternalIP"),
+            Self::NamespaceRangeUsed => Some("WeaveAddressRangeUsed"),
             Self::RangeHidesRoute => Some("WeaveRangeHidesRoute"),
             Self::RangeGuessed | Self::UsualRangeGuessed => Some("WeaveRangeGuessed"),
             Self::NameOfOtherCluster => Some("WeaveNameOfOtherCluster"),
@@ -80,6 +98,10 @@ impl Notices {
             Some(_same) => {}
             None => drop(notices.remove(&reason)),
         });
+    }
+
+    pub(crate) fn get(&self, reason: Reason) -> Option<String> {
+        self.0.borrow().get(&reason).cloned()
     }
 
     pub(crate) fn all(&self) -> BTreeMap<Reason, String> {

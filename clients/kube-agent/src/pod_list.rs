@@ -3,6 +3,7 @@
 //! Each comparison lists them anew, so it also shows a watch that has stopped without an error.
 
 use std::convert::Infallible;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use api::{RuntimeContainer, RuntimeList, routes};
@@ -14,6 +15,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::Agent;
 use crate::api_server::PodStatus;
+use crate::notices::Reason;
 
 /// Shortest pause between two lists without a difference, and the time limit of one
 const INTERVAL: Duration = Duration::from_secs(30);
@@ -53,7 +55,27 @@ async fn compare(agent: &Agent, pods: &Api<ListedPod>) -> anyhow::Result<bool> {
     let listed = timeout(INTERVAL, pods.list(&of_node)).await??.into_iter();
     let listed = listed.filter(|pod| pod.spec.node_name == *node && !pod.spec.host_network);
     let list = RuntimeList::new(api::Agent::WeaveKube, listed.map(describe).collect());
+    report_intrusion(agent, &list);
     Ok(agent.weaved.call_with(&routes::COMPARE_CONTAINERS, &list).await?)
+}
+
+/// Tells the operator if a pod has an address that is meant for another Namespace
+fn report_intrusion(agent: &Agent, list: &RuntimeList) {
+    let ranges = agent.namespace_ranges.borrow().clone().unwrap_or_default();
+    let intruded = list.containers.iter().filter_map(|pod| {
+        let IpAddr::V4(address) = pod.address? else {
+            return None;
+        };
+        ranges.intruded(pod.name.split_once('/')?.0, address)
+    });
+    // The text names no pod, since each new text is an Event.
+    let text = intruded.min().map(|(namespace, range)| {
+        format!(
+            "pods of other namespaces have addresses in the range {range} of the Namespace {namespace}, because they \
+             are older than it or no other address was free; delete them, and narrow that range if they return"
+        )
+    });
+    agent.notices.set(Reason::NamespaceRangeUsed, text);
 }
 
 fn describe(pod: ListedPod) -> RuntimeContainer {

@@ -12,8 +12,9 @@ use api::{AgentHealth, routes};
 use nix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
 
-use crate::Agent;
+use crate::mounts::Mounts;
 use crate::supervisor::Run;
+use crate::{Agent, cni_files};
 
 /// In memory and writable in every container, whatever its root file system is
 const FILE: &str = "/dev/weave-kube";
@@ -40,6 +41,7 @@ pub(crate) struct State {
 /// Keeps the file current; ends only if it cannot
 pub(crate) async fn publish(agent: &Agent) -> Result<()> {
     let mut last_without_weaved = Instant::now();
+    let first_mounts = Mounts::now();
     loop {
         let run = *agent.run.borrow();
         let readiness = agent.readiness.borrow().clone();
@@ -50,6 +52,11 @@ pub(crate) async fn publish(agent: &Agent) -> Result<()> {
             }
             Run::Running { .. } if last_without_weaved.elapsed() < STARTING => report(agent, &Ok(())).await,
             Run::Running { .. } => report(agent, &readiness).await,
+        };
+        // A pod that does not run weaved leaves the files alone, and its restart would only disturb a handover.
+        let alive = match run {
+            Run::Running { .. } => alive.and_then(|()| cni_files::check_mounts(agent, &first_mounts)),
+            Run::Starting | Run::Lent | Run::GivenBack => alive,
         };
         let ready = alive.clone().and(readiness);
         let text = serde_json::to_vec(&State {

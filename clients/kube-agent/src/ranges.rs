@@ -35,6 +35,15 @@ pub(crate) struct Taken {
     pub(crate) is_vital: bool,
 }
 
+/// The reason for which a range may be wrong
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Guess {
+    /// It was made from the podCIDRs, which span only this network
+    Exceeds(Ipv4Network),
+    /// The range of kube-proxy is unknown
+    Unconfirmed,
+}
+
 impl Surroundings {
     /// Collects them; of this node's routes, those that overlap `wanted` or a range that could be chosen
     pub(crate) async fn find(
@@ -136,11 +145,17 @@ pub(crate) fn former_ipv6_range(survey: &Survey, nodes: &Nodes) -> Option<Ipv6Ne
     of_proxy.into_iter().chain(around_first).find(has_all_parts)
 }
 
-/// Returns the network that the podCIDRs span, if the range is a guess that goes beyond it
-pub(crate) fn exceeded_parts(range: Ipv4Network, survey: &Survey, nodes: &Nodes) -> Option<Ipv4Network> {
-    let is_told = survey.proxy.is_some_and(|proxy| proxy.pod_range.is_some());
-    let is_guessed = !is_told && around_parts(nodes, USUAL_PREFIX) == Some(range);
-    around_parts(nodes, u8::MAX).filter(|spanned| is_guessed && *spanned != range)
+/// Returns the doubt about a range that the operator has not given
+pub(crate) fn guess(range: Ipv4Network, survey: &Survey, nodes: &Nodes) -> Option<Guess> {
+    if survey.proxy.is_some_and(|proxy| proxy.pod_range.is_some()) {
+        return None;
+    }
+    let is_from_parts = around_parts(nodes, USUAL_PREFIX) == Some(range);
+    match around_parts(nodes, u8::MAX) {
+        Some(spanned) if is_from_parts && spanned != range => Some(Guess::Exceeds(spanned)),
+        // A kube-proxy that is known to have no range masquerades no pods.
+        Some(_) | None => survey.proxy.is_none().then_some(Guess::Unconfirmed),
+    }
 }
 
 /// Returns the smallest range with at most this prefix length that has the podCIDRs of all Nodes
@@ -158,6 +173,7 @@ fn around_parts(nodes: &Nodes, longest_prefix: u8) -> Option<Ipv4Network> {
 pub(crate) mod tests {
     use super::*;
     use crate::nodes::tests::cluster;
+    use crate::survey::Proxy;
 
     pub(crate) fn range(text: &str) -> Ipv4Network {
         text.parse().unwrap()
@@ -190,19 +206,41 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn finds_a_guess_that_exceeds_the_parts_of_the_nodes() {
-        for (second_part, pods, expected) in [
-            ("10.50.17.0/24", "10.50.0.0/16", Some("10.50.16.0/23")),
-            ("10.50.200.0/24", "10.50.0.0/16", None),
-            ("10.50.17.0/24", "10.32.0.0/12", None),
+    fn a_range_is_a_guess_unless_kube_proxy_confirms_it() {
+        let exceeds = Some(Guess::Exceeds(range("10.50.16.0/23")));
+        let unconfirmed = Some(Guess::Unconfirmed);
+        let near = ["10.50.16.0/24", "10.50.17.0/24"];
+        for (parts, of_proxy, pods, expected) in [
+            (&near[..], None, "10.50.0.0/16", exceeds),
+            (&near, Some(""), "10.50.0.0/16", exceeds),
+            (&near, Some("10.50.0.0/16"), "10.50.0.0/16", None),
+            (&near, None, "10.32.0.0/12", unconfirmed),
+            (
+                &["10.50.16.0/24", "10.50.200.0/24"],
+                None,
+                "10.50.0.0/16",
+                unconfirmed,
+            ),
+            (&[], None, "10.32.0.0/12", unconfirmed),
+            (&[], Some(""), "10.32.0.0/12", None),
         ] {
             let mut nodes = cluster(2);
-            for (node, part) in nodes.0.values_mut().zip(["10.50.16.0/24", second_part]) {
+            for (node, part) in nodes.0.values_mut().zip(parts) {
                 node.pod_part = Some(range(part));
             }
+            let proxy = of_proxy.map(|text| Proxy {
+                pod_range: text.parse().ok(),
+                ipv6_pod_range: None,
+                goes_by_node_range: false,
+            });
+            let survey = Survey {
+                proxy,
+                ..Survey::default()
+            };
             assert_eq!(
-                exceeded_parts(range(pods), &Survey::default(), &nodes),
-                expected.map(range)
+                guess(range(pods), &survey, &nodes),
+                expected,
+                "{parts:?}, {of_proxy:?}"
             );
         }
     }

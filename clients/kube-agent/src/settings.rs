@@ -87,6 +87,8 @@ pub(crate) struct Settings {
     pub(crate) counts_nodes: bool,
     /// The operator has chosen the local address of the tunnels
     pub(crate) has_host: bool,
+    /// Control port of weaved
+    pub(crate) port: u16,
     /// Name and range of the network, if the operator has chosen them
     pub(crate) network: Option<NetworkName>,
     pub(crate) range: Option<IpallocRange>,
@@ -142,6 +144,11 @@ impl Settings {
                 .or_else(|| pod.get("IPALLOC_INIT"))
                 .is_none(),
             has_host: pod.option("host").is_some(),
+            // weaved itself reports an invalid one.
+            port: pod
+                .option("port")
+                .and_then(|text| text.parse().ok())
+                .unwrap_or(options::DEFAULT_PORT),
             network: pod
                 .option("network")
                 .map(|text| parse(NETWORK, &text))

@@ -108,6 +108,7 @@ pub(crate) fn copy_aside(directory: &Path) -> Result<()> {
 /// Removes the files that weaved does not know
 pub(crate) fn remove_own_files(directory: &Path) -> Result<()> {
     absent_is_ok(fs::remove_file(directory.join(MARK)))
+        .and_then(|()| absent_is_ok(fs::remove_file(directory.join(crate::reach::FILE))))
         .and_then(|()| absent_is_ok(fs::remove_dir_all(directory.join(ASIDE))))
         .with_context(|| format!("cannot empty {}", directory.display()))
 }

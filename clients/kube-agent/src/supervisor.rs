@@ -58,6 +58,8 @@ struct Followed {
     /// Number of hosts that the first allocation expects
     hosts: Option<usize>,
     address: Option<IpAddr>,
+    /// Other Nodes reach this one at an ExternalIP on one of its interfaces, so weaved listens on all
+    is_external: bool,
 }
 
 /// The end of one run of weaved
@@ -275,14 +277,18 @@ impl Followed {
             .map(|nodes| nodes.0.len().min(scheduled.unwrap_or(usize::MAX)));
         let hosts = agent.settings.peers.as_ref().map(Vec::len).or(of_cluster);
         // Tunnels start at the address by which the cluster knows the node, unless a NAT in front of it has that.
-        let address = nodes.and_then(|nodes| nodes.0.get(&agent.settings.node)?.address);
+        let own = nodes.as_ref().and_then(|nodes| nodes.0.get(&agent.settings.node));
         let is_usable = |address: &IpAddr| !agent.settings.has_host && UdpSocket::bind((*address, 0)).is_ok();
+        let is_external = !agent.external_nodes.borrow().is_empty()
+            && own.and_then(|own| own.external).as_ref().is_some_and(is_usable);
+        let address = own.and_then(|own| own.address).filter(|_address| !is_external);
         Self {
             predecessors: predecessors(agent),
             hosts: hosts
                 .filter(|_hosts| agent.settings.counts_nodes)
                 .map(|hosts| hosts.max(1)),
             address: address.filter(is_usable),
+            is_external,
         }
     }
 
@@ -293,6 +299,9 @@ impl Followed {
             let now = Self::now(agent);
             if now.address.is_some() && now.address != self.address {
                 return "the address of this Node has changed";
+            }
+            if now.is_external && self.address.is_some() {
+                return "other Nodes need the ExternalIP of this one";
             }
             if now.hosts != self.hosts && agent.awaits_allocation.load(Ordering::Relaxed) {
                 return "the number of Nodes has changed before the first allocation";

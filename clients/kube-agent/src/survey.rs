@@ -1,6 +1,7 @@
 //! Facts about the cluster beside its Nodes: its identity, its ranges, and this installation.
 
 use std::convert::Infallible;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -9,6 +10,7 @@ use anyhow::{Context as _, Result};
 use ipnetwork::{Ipv4Network, Ipv6Network};
 use k8s_openapi::api::apps::v1::DaemonSet;
 use k8s_openapi::api::core::v1::{ConfigMap, Namespace};
+use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::Api;
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams};
 use serde::Deserialize;
@@ -34,6 +36,8 @@ pub(crate) struct Survey {
     pub(crate) stored: Stored,
     /// Ranges of Services; Kubernetes tells them from 1.33 on
     pub(crate) services: Vec<Ipv4Network>,
+    /// Addresses behind the Service of the API server
+    pub(crate) api_servers: Vec<IpAddr>,
     /// The ConfigMap of kube-proxy, which kubeadm makes
     pub(crate) proxy: Option<Proxy>,
     /// Number of Nodes that get a pod of the DaemonSet
@@ -89,10 +93,11 @@ fn is_settled(agent: &Agent) -> bool {
 }
 
 async fn take(api: &kube::Client) -> Result<Survey> {
-    let (cluster, stored, services, proxy, scheduled) = tokio::try_join!(
+    let (cluster, stored, services, api_servers, proxy, scheduled) = tokio::try_join!(
         identity(api),
         Stored::read(api),
         service_ranges(api),
+        api_servers(api),
         proxy(api),
         scheduled(api)
     )?;
@@ -100,6 +105,7 @@ async fn take(api: &kube::Client) -> Result<Survey> {
         cluster,
         stored,
         services,
+        api_servers,
         proxy,
         scheduled,
     })
@@ -128,6 +134,17 @@ async fn service_ranges(api: &kube::Client) -> Result<Vec<Ipv4Network>> {
         .filter_map(|object| object.data["spec"]["cidrs"].as_array())
         .flatten();
     Ok(ranges.filter_map(|range| range.as_str()?.parse().ok()).collect())
+}
+
+async fn api_servers(api: &kube::Client) -> Result<Vec<IpAddr>> {
+    let of_service = ListParams::default().labels("kubernetes.io/service-name=kubernetes");
+    let listed = Api::<EndpointSlice>::namespaced(api.clone(), "default")
+        .list(&of_service)
+        .await;
+    let slices = if_offered(listed).context("cannot list the endpoints of the API server")?;
+    let endpoints = slices.into_iter().flatten().flat_map(|slice| slice.endpoints);
+    let addresses = endpoints.flat_map(|endpoint| endpoint.addresses);
+    Ok(addresses.filter_map(|address| address.parse().ok()).collect())
 }
 
 async fn proxy(api: &kube::Client) -> Result<Option<Proxy>> {

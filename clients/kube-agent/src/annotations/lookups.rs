@@ -31,7 +31,7 @@ pub(super) async fn run(weaved: &api_client::Client, api: &kube::Client) -> Infa
             let pod = question.pod.clone();
             // Without an answer, weaved goes on waiting for the watch.
             if let Err(error) = answer(weaved, api, question).await {
-                log::warn!("the pod {pod:?} may start without its annotations: {error:#}");
+                log::warn!("the pod {pod:?} waits, or starts without its annotations: {error:#}");
             }
         })
         .await;

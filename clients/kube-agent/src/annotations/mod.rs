@@ -15,7 +15,7 @@ const IP_ADDRESS: &str = "weave.works/ip-address";
 /// Of a pod: later pods of the same name get its first address
 const KEEP_ADDRESS: &str = "weave.works/keep-address";
 /// Of a Namespace: the subnets in which its pods may choose addresses
-const ADDRESS_RANGES: &str = "weave.works/address-ranges";
+pub(crate) const ADDRESS_RANGES: &str = "weave.works/address-ranges";
 /// Of a Node: a list of routes in JSON
 pub(crate) const ROUTES: &str = "weave.works/routes";
 

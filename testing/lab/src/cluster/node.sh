@@ -101,7 +101,10 @@ serve containerd --config /run/containerd.toml
 echo "$PROXY" >/run/proxy-mode
 echo "$POD_RANGE" >/run/pod-range
 echo "$ADDRESSES" >/run/node-address
+: >/run/cloud-provider
 proxy() {
+    # A scenario can delay it after a boot, as a slow pull of its image does.
+    while [ -e /etc/proxy-waits ]; do sleep 0.2; done
     pods=$(cat /run/pod-range)
     # The size of the conntrack table belongs to the whole machine.
     exec kube-proxy --kubeconfig "$CLUSTER/kubeconfig" --hostname-override "$NODE" --bind-address "$ADDRESS" \
@@ -116,6 +119,6 @@ if [ ! -e "$DISK/imported" ]; then
 fi
 kubelet() {
     exec "$TOOLS/bin/kubelet" --config /run/kubelet.yaml --kubeconfig "$CLUSTER/kubeconfig" \
-        --hostname-override "$NODE" --node-ip "$(cat /run/node-address)"
+        --hostname-override "$NODE" --node-ip "$(cat /run/node-address)" --cloud-provider "$(cat /run/cloud-provider)"
 }
 serve kubelet

@@ -1,4 +1,4 @@
-//! Nodes that never run weaved, one that gets another address, and one that gets a range of IPv6.
+//! Nodes that never run weaved, those that get other addresses, and one that gets a range of IPv6.
 
 use std::net::Ipv4Addr;
 
@@ -13,7 +13,7 @@ use crate::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "kubernetes-changing-nodes",
-    "the first allocation waits only for Nodes that get the pod and exist, and a node follows its new address",
+    "the first allocation waits only for Nodes that get the pod and exist, and nodes follow their new addresses",
     act,
 )
 .on(Kernel::Own)
@@ -39,6 +39,11 @@ fn act(lab: &mut Lab) -> Result<()> {
         "WeaveProblem",
         "allocates no addresses.*delete their Nodes",
     )?;
+    wait_for_event(
+        &cluster,
+        "WeaveNodesUnreachable",
+        "no InternalIP .* the Node dead",
+    )?;
     cluster.sh("kubectl delete node dead")?;
     wait_for_status(&cluster.nodes[0], "ok: ")?;
     cluster.boot(&cluster.nodes[1..])?;
@@ -58,6 +63,8 @@ fn act(lab: &mut Lab) -> Result<()> {
         .nodes
         .iter()
         .try_for_each(|node| wait_for_status(node, "ok: "))?;
+    meets_by_external_addresses(&cluster, [cluster.nodes[0].address()?, new])?;
+    wait_reach(&client, &server)?;
     let restarts = kubectl(&cluster, "get pods --output jsonpath={..restartCount}")?;
     ensure!(
         restarts.split_whitespace().all(|count| count == "0"),
@@ -67,4 +74,28 @@ fn act(lab: &mut Lab) -> Result<()> {
     let dual_stack = json!({"spec": {"podCIDRs": ["10.32.0.0/24", "fd00::/64"], "podCIDR": "10.32.0.0/24"}});
     cluster.sh(&format!("kubectl patch node node1 --patch '{dual_stack}'"))?;
     wait_for_event(&cluster, "WeaveOnlyIPv4", "only IPv4 addresses")
+}
+
+/// Gives each node an InternalIP that the other cannot reach, as the controllers of two clouds would
+fn meets_by_external_addresses(cluster: &Cluster, external: [Ipv4Addr; 2]) -> Result<()> {
+    for ((site, node), external) in (1..).zip(&cluster.nodes).zip(external) {
+        let internal = Ipv4Addr::new(172, 31, site, 1);
+        node.sh(&format!(
+            "ip address add {internal}/32 dev lo; ip route add unreachable 172.31.0.0/16
+             echo external >/run/cloud-provider; pid=$(cat /run/kubelet.pid)
+             kill $pid; while kill -0 $pid; do sleep 0.2; done"
+        ))?;
+        let patch = json!({"status": {"addresses": [
+            {"type": "InternalIP", "address": internal},
+            {"type": "ExternalIP", "address": external},
+        ]}});
+        cluster.sh(&format!(
+            "kubectl patch node {node} --subresource status --type merge --patch '{patch}'"
+        ))?;
+    }
+    for node in &cluster.nodes {
+        wait_for_event(cluster, "WeaveUsesExternalIP", &format!("the Node {node},"))?;
+        wait_for_status(node, "ok: 1 other host: 1 direct")?;
+    }
+    Ok(())
 }

@@ -1,6 +1,7 @@
 //! The annotations for reserved addresses and for an egress address.
 
 use anyhow::{Context as _, Result, ensure};
+use ipnetwork::Ipv4Network;
 use lab::cluster::{Cluster, Pod, Proxy, sleeper};
 use lab::judge::translated::{sees, try_source};
 use lab::requirement::Kernel;
@@ -9,7 +10,8 @@ use serde_json::json;
 
 use super::nodes::CALL;
 use super::{
-    LIMIT, install, kubectl, page, two_pods, wait_for_event, wait_for_old_pods, wait_reach, web_service,
+    LIMIT, install, kubectl, page, two_pods, wait_for_event, wait_for_old_pods, wait_for_status, wait_reach,
+    web_service,
 };
 use crate::ipv6::wait_output;
 use crate::policies::only;
@@ -17,7 +19,7 @@ use crate::scenario::Scenario;
 
 pub(crate) const RESERVATIONS: Scenario = Scenario::new(
     "kubernetes-reservations",
-    "a pod keeps its address through a drain, a Namespace limits fixed addresses, and both end with their owners",
+    "a pod keeps its address through a drain and a boot, a Namespace limits fixed addresses, and both end with their owners",
     reservations,
 )
 .on(Kernel::OwnFirst)
@@ -56,11 +58,13 @@ fn reservations(lab: &mut Lab) -> Result<()> {
     guards_fixed_address(&cluster, &client).context("a fixed address")?;
     gives_address_ahead_of_watch(&cluster).context("a pod that the watch has not shown")?;
     keeps_address(&cluster, &client).context("a drain")?;
+    keeps_addresses_through_boot(&cluster).context("a boot")?;
+    avoids_range(&cluster, &client).context("the range of another Namespace")?;
 
     // The StatefulSet owns its address also while it has no pod.
-    cluster.sh("kubectl scale statefulset db --replicas 0; kubectl wait --for delete pod/db-0")?;
+    cluster.sh("kubectl scale statefulset db --replicas 0; kubectl wait --for delete pod/db-0 pod/db-1")?;
     cluster.sh("kubectl delete pod fixed")?;
-    wait_reserved(&cluster, "default/by-hand default/db-0")?;
+    wait_reserved(&cluster, "default/by-hand default/db-0 default/db-1")?;
     cluster.sh("kubectl delete statefulset db")?;
     wait_reserved(&cluster, "default/by-hand")
 }
@@ -117,6 +121,52 @@ fn keeps_address(cluster: &Cluster, client: &Pod) -> Result<()> {
     wait_for_old_pods(cluster)?;
     let returned = follows_drain(cluster, &moved, ["node1", "node2"]).context("with a password")?;
     serves(&returned, client).context("with a password")
+}
+
+/// Without kube-proxy, weave-kube does not reach the API server, but kubelet does
+fn keeps_addresses_through_boot(cluster: &Cluster) -> Result<()> {
+    let node = &cluster.nodes[1];
+    cluster.sh("kubectl scale statefulset db --replicas 2")?;
+    let address_of = |pod: &str| {
+        cluster.wait(&format!(
+            "kubectl exec {pod} -- ip -4 route get 10.47.0.1 | grep src"
+        ))
+    };
+    let addresses = || {
+        ["db-0", "db-1", "fixed"]
+            .into_iter()
+            .map(address_of)
+            .collect::<Result<Vec<_>>>()
+    };
+    let before = addresses()?;
+    node.sh("touch /etc/proxy-waits")?;
+    cluster.power_off(node)?;
+    cluster.boot(std::slice::from_ref(node))?;
+    wait_for_event(cluster, "FailedCreatePodSandBox", "is reserved as default/db-0")?;
+    // A pod of another namespace has no reservation to wait for.
+    let mut bystander = sleeper("bystander", node);
+    bystander["metadata"]["namespace"] = json!("kube-public");
+    cluster.apply_all(&[bystander])?;
+    cluster.pod_in("kube-public", "bystander")?;
+
+    node.sh("rm /etc/proxy-waits")?;
+    let after = addresses()?;
+    ensure!(before == after, "the pods had {before:?}, and have {after:?}");
+    wait_for_status(node, "ok: ")
+}
+
+fn avoids_range(cluster: &Cluster, older: &Pod) -> Result<()> {
+    let range = Ipv4Network::new(older.address, 23)?;
+    cluster.sh(&format!(
+        "kubectl annotate namespace kube-public weave.works/address-ranges={}/23",
+        range.network()
+    ))?;
+    wait_for_event(cluster, "WeaveAddressRangeUsed", "of the Namespace kube-public")?;
+    cluster.sh("kubectl uncordon node1")?;
+    for pod in two_pods(cluster, ["job1", "job2"])? {
+        ensure!(!range.contains(pod.address), "a new pod has {}", pod.address);
+    }
+    Ok(())
 }
 
 /// Drains the database from one node; returns its successor on the other one, which has its MAC address

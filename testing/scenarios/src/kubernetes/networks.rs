@@ -2,12 +2,13 @@
 
 use anyhow::{Result, ensure};
 use ipnetwork::Ipv4Network;
-use lab::cluster::{Cluster, PATIENCE, Pod, Profile, Proxy};
+use lab::cluster::{Cluster, PATIENCE, Pod, Profile, Proxy, sleeper};
 use lab::judge::ping::Ping;
 use lab::requirement::Kernel;
 use lab::topology::Lab;
 use lab::wait::wait_until;
 use lab::weave::Launch;
+use serde_json::json;
 
 use super::{
     LIMIT, ensure_update_has_stopped, install, kubectl, page, recorded, start_pings, two_pods, undo_update,
@@ -75,10 +76,20 @@ fn changes_range(cluster: &Cluster, [client, server]: &[Pod; 2]) -> Result<()> {
     pinging.finish()?.all_answered()?;
 
     let [_show_settings, change_range] = page::blocks(SCENARIO.name)?;
+    let mut keeping = sleeper("keeping", &cluster.nodes[1]);
+    keeping["metadata"]["annotations"] = json!({"weave.works/keep-address": "true"});
+    cluster.apply_all(&[keeping.clone()])?;
+    cluster.pod("keeping")?;
     cluster.sh(&change_range)?;
     wait_for_old_pods(cluster)?;
-    cluster.sh("kubectl delete pods a b")?;
+    cluster.sh("kubectl delete pods a b keeping")?;
+    cluster.apply_all(&[keeping])?;
     let range: Ipv4Network = NEW_RANGE.parse()?;
+    let replaced = cluster.wait("kubectl get pod keeping --output jsonpath={.status.podIP} | grep .")?;
+    ensure!(
+        range.contains(replaced.trim().parse()?),
+        "the pod keeps {replaced}"
+    );
     for pod in two_pods(cluster, ["c", "d"])? {
         ensure!(range.contains(pod.address), "a new pod has {}", pod.address);
     }

@@ -1,10 +1,10 @@
-//! Runtimes whose pods take another way than the agent's trial: through Multus, or with namespaces elsewhere.
+//! Runtimes whose pods take another way than the agent's trial: other files, Multus, or namespaces elsewhere.
 
 use anyhow::Result;
 use lab::cluster::{Cluster, PATIENCE, Proxy};
 use lab::requirement::Kernel;
 use lab::topology::{Host, Lab};
-use lab::wait::wait_until;
+use lab::wait::{Look, wait_for, wait_until};
 use serde_json::{Value, json};
 
 use super::{LIMIT, install, kubectl, two_pods, wait_for_old_pods, wait_for_status, wait_reach};
@@ -12,7 +12,7 @@ use crate::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "kubernetes-runtimes",
-    "pods of containerd 1 and 2 start behind Multus, and with namespaces outside /run/netns",
+    "pods of containerd 1 and 2 start after damage to the plugins, behind Multus, and with namespaces outside /run/netns",
     act,
 )
 .on(Kernel::Plain)
@@ -27,12 +27,40 @@ const MOVE_NAMESPACES: &str = "echo 'netns_mounts_under_state_dir = true' >>/run
 fn act(lab: &mut Lab) -> Result<()> {
     let cluster = Cluster::start(lab, 2, 0, Proxy::Iptables)?;
     install(&cluster)?;
+    mends_files(&cluster)?;
     behind_multus(&cluster)?;
     with_other_mounts(&cluster)?;
     cluster
         .nodes
         .iter()
         .try_for_each(|node| wait_for_status(node, "ok: "))
+}
+
+fn mends_files(cluster: &Cluster) -> Result<()> {
+    let [node, other] = [&cluster.nodes[0], &cluster.nodes[1]];
+    // The report takes half a minute, in which the other node is damaged.
+    other.sh(
+        "sed -i s,/etc/cni/net.d,/etc/cni/other, /run/containerd.toml; kill $(cat /run/containerd.pid)",
+    )?;
+    for damage in [
+        "chmod -x weave-cni",
+        "cp portmap weave-cni",
+        "rm loopback weave-ipam",
+        "cd ..; mv bin old; mkdir bin; cp old/bandwidth bin",
+    ] {
+        node.sh(&format!("cd /opt/cni/bin; {damage}"))?;
+        let check = "for name in weave-cni weave-ipam loopback; do
+                         /opt/cni/bin/$name --version | grep ^weave-cni || exit
+                     done";
+        wait_for(damage, PATIENCE, || node.sh(check).map(Look::Done))?;
+    }
+    wait_for_status(node, "the CNI plugin \"portmap\", which this node lacks")?;
+    node.sh("cp /opt/cni/old/portmap /opt/cni/bin")?;
+    wait_for_status(other, "has not found the CNI configuration")?;
+    other.sh(
+        "sed -i s,/etc/cni/other,/etc/cni/net.d, /run/containerd.toml; kill $(cat /run/containerd.pid)",
+    )?;
+    two_pods(cluster, ["first", "second"]).map(drop)
 }
 
 fn behind_multus(cluster: &Cluster) -> Result<()> {
