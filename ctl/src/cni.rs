@@ -101,7 +101,8 @@ fn install(
         unless_read_only(link(Path::new(NAMES[0]), &places.bin_dir.join(name)))?;
     }
     let loopback = places.bin_dir.join(LOOPBACK);
-    if fs::symlink_metadata(&loopback).is_err() || is_stand_in(&loopback) {
+    let is_usable = loopback.is_symlink() || is_program(&loopback);
+    if !is_usable || is_stand_in(&loopback) {
         // No link: whoever copies the real plugin here later would write through it, into weave-cni.
         unless_read_only(copy_program(&plugin, &loopback))?;
     }
@@ -234,11 +235,14 @@ fn is_stand_in(file: &Path) -> bool {
         .is_ok_and(|output| output.stdout.starts_with(b"weave-cni "))
 }
 
+/// Returns true for an executable file that is no link
+fn is_program(path: &Path) -> bool {
+    fs::symlink_metadata(path).is_ok_and(|found| found.is_file() && found.permissions().mode() & 0o100 != 0)
+}
+
 /// Makes a file an executable copy of a program, unless it is one
 fn copy_program(program: &Path, copy: &Path) -> Result<()> {
-    let is_executable = fs::symlink_metadata(copy)
-        .is_ok_and(|found| found.is_file() && found.permissions().mode() & 0o100 != 0);
-    if is_executable && fs::read(copy).ok() == Some(fs::read(program)?) {
+    if is_program(copy) && fs::read(copy).ok() == Some(fs::read(program)?) {
         return Ok(());
     }
     replace(copy, |new| {

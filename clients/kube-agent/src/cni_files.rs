@@ -44,8 +44,8 @@ type Files = BTreeMap<PathBuf, (u64, i64, i64)>;
 /// The state of the node's files
 #[derive(Debug, Default)]
 pub(crate) struct Installed {
-    /// The last installation, and the files before it
-    last: Option<(List, Version, Files)>,
+    /// The last installation, and the files if it has found them all right
+    last: Option<(List, Version, Option<Files>)>,
     /// The time since which the runtime has no network although it has our list
     unread_since: Option<Instant>,
 }
@@ -55,12 +55,12 @@ impl Installed {
     pub(crate) async fn refresh(&mut self, agent: &Agent) -> Result<()> {
         let list = wanted(agent);
         let newest = newest_version(agent);
-        // A change during the installation, also one of its own, leads to another, which finds nothing to do.
-        let present = Some((list, newest, files()));
-        if self.last != present {
+        let before = Some(files());
+        if self.last != Some((list, newest, before.clone())) {
             install(agent, list, newest).await?;
             report(agent, list);
-            self.last = present;
+            // A change during the installation may be another program's, so each one leads to a further round.
+            self.last = Some((list, newest, before.filter(|before| *before == files())));
         }
         self.report_unread(agent, list);
         Ok(())
@@ -73,7 +73,7 @@ impl Installed {
         self.unread_since = (lacks_cni && matches!(list, List::In(_))).then_some(since);
         let text = "no pod can start, because the runtime has not found the CNI configuration that weave-kube has \
                     installed; set the chart's value distribution, or cni.confDir and cni.binDir to the directories \
-                    of the runtime (docs/kubernetes-distributions.md)";
+                    of the runtime (docs/kubernetes-distributions.md), or restart the runtime if they are right";
         let is_unread = self.unread_since.is_some_and(|since| since.elapsed() > LOADING);
         agent
             .notices
@@ -161,7 +161,7 @@ fn report(agent: &Agent, list: List) {
     agent
         .notices
         .set(Reason::NoHostPorts, lacks_portmap.then(|| text.to_owned()));
-    agent.notices.set(Reason::PluginMissing, missing_plugin());
+    agent.notices.set(Reason::PluginMissing, missing_plugin(agent));
     let has_list = OUR_FILES.into_iter().map(configuration).any(|file| file.exists());
     // The values of a cluster that moves may have been copied to a new one.
     let has_no_network = list == List::Absent && !has_list && list::first(other_files()).is_none();
@@ -179,15 +179,26 @@ fn report(agent: &Agent, list: List) {
 /// Describes a plugin that the runtime would run beside ours, and that the node lacks
 ///
 /// Its entry stays, because the pods would silently run without a hostPort or without their mesh.
-fn missing_plugin() -> Option<String> {
+fn missing_plugin(agent: &Agent) -> Option<String> {
     let first = list::first(file_names())?;
     let bytes = fs::read(configuration(&first)).ok()?;
     let plugins = list::parse(&bytes).ok()??;
-    let missing = list::programs(&plugins).find(|name| lacks_plugin(name))?;
+    let nodes = agent.nodes.borrow().clone().unwrap_or_default();
+    let runtime = nodes
+        .0
+        .get(&agent.settings.node)
+        .and_then(|own| own.runtime.as_deref());
+    // containerd also runs loopback, for which no stand-in can be written to a read-only directory.
+    let implied = runtime
+        .filter(|name| name.starts_with("containerd:"))
+        .map(|_name| "loopback");
+    let missing = list::programs(&plugins)
+        .chain(implied)
+        .find(|name| lacks_plugin(name))?;
     (!list::is_foreign(&bytes)).then(|| {
         format!(
-            "no pod can start, because {first} names the CNI plugin {missing:?}, which this node lacks; install or \
-             link it beside weave-cni, or remove its entry"
+            "no pod can start, because the runtime needs the CNI plugin {missing:?}, which this node lacks; install \
+             or link it beside weave-cni, or remove an unwanted entry from {first}"
         )
     })
 }

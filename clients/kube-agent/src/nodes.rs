@@ -101,6 +101,16 @@ impl Nodes {
         addresses.filter(|address| Some(*address) != own).collect()
     }
 
+    /// Returns true if another running Node has the address of this one, as on virtual machines behind the same NAT
+    pub(crate) fn shares_address(&self, own: &str) -> bool {
+        let address = self.0.get(own).and_then(|node| node.address);
+        let mut others = self
+            .0
+            .iter()
+            .filter(|(name, node)| *name != own && !node.is_silent);
+        address.is_some() && others.any(|(_name, node)| node.address == address)
+    }
+
     pub(crate) fn has_uid(&self, name: &str, uid: &str) -> bool {
         self.0.get(name).is_some_and(|node| node.uid == uid)
     }
@@ -245,6 +255,17 @@ pub(crate) mod tests {
             nodes.targets("n00", &BTreeSet::new())[..2],
             [38, 39].map(|n| IpAddr::from([10, 0, 0, n]))
         );
+    }
+
+    #[test]
+    fn an_address_is_shared_only_with_a_running_node() {
+        for (last, is_silent, is_shared) in [(1, false, false), (0, false, true), (0, true, false)] {
+            let mut nodes = cluster(2);
+            let other = nodes.0.get_mut("n01").unwrap();
+            other.address = Some([10, 0, 0, last].into());
+            other.is_silent = is_silent;
+            assert_eq!(nodes.shares_address("n00"), is_shared);
+        }
     }
 
     #[test]

@@ -72,7 +72,8 @@ fn report_intrusion(agent: &Agent, list: &RuntimeList) {
     let text = intruded.min().map(|(namespace, range)| {
         format!(
             "pods of other namespaces have addresses in the range {range} of the Namespace {namespace}, because they \
-             are older than it or no other address was free; delete them, and narrow that range if they return"
+             are older than it or no other address was free; to keep it free, leave enough addresses outside of it, \
+             and then delete those pods"
         )
     });
     agent.notices.set(Reason::NamespaceRangeUsed, text);

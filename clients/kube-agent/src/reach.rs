@@ -1,7 +1,7 @@
 //! Finds the Nodes that this one reaches only by their ExternalIP, and names the addresses that keep Nodes apart.
 //!
 //! An ExternalIP is usually public and metered, so it is used only on evidence: the InternalIP gives no answer, while
-//! the same machine answers at the other address. A Node that is down answers at neither, and changes nothing.
+//! the same machine answers at the other address. A Node that is down changes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -56,6 +56,8 @@ struct Doubts {
     unmet: BTreeSet<String>,
     /// The Nodes whose InternalIP does not work, each with the beginning of that
     failing: BTreeMap<String, (Way, Instant)>,
+    /// The addresses of Nodes with which weaved has had a connection
+    proven: BTreeSet<IpAddr>,
 }
 
 /// Returns the Nodes that the last pod has reached by their ExternalIP
@@ -77,7 +79,11 @@ pub(crate) async fn run(agent: &Agent) -> Infallible {
 
 /// Probes the Nodes in doubt; does nothing until weaved and the API server answer
 async fn survey(agent: &Agent, doubts: &mut Doubts) -> Option<()> {
-    let Doubts { unmet, failing } = doubts;
+    let Doubts {
+        unmet,
+        failing,
+        proven,
+    } = doubts;
     let nodes = agent.nodes.borrow().clone()?;
     let own_name = &agent.settings.node;
     let own = nodes.0.get(own_name)?;
@@ -85,6 +91,12 @@ async fn survey(agent: &Agent, doubts: &mut Doubts) -> Option<()> {
     let connected = connections.iter().filter(|connection| {
         [ConnectionState::Established, ConnectionState::Pending].contains(&connection.state)
     });
+    let remote = connected
+        .clone()
+        .filter_map(|connection| connection.address.host.parse::<IpAddr>().ok());
+    proven.extend(remote.map(|address| address.to_canonical()));
+    let listed = nodes.0.values().filter_map(|node| node.address);
+    *proven = listed.filter(|address| proven.contains(address)).collect();
     let met: BTreeSet<String> = connected
         .filter_map(|connection| Some(connection.peer.as_ref()?.nickname.to_string()))
         .collect();
@@ -102,7 +114,20 @@ async fn survey(agent: &Agent, doubts: &mut Doubts) -> Option<()> {
     let in_doubt = in_doubt
         .into_iter()
         .filter(|(name, _node)| earlier.contains(*name));
-    let probes = in_doubt.map(async |(name, node)| (name, way_to(node, own, agent.settings.port).await));
+    let probes = in_doubt.map(async |(name, node)| {
+        let port = agent.settings.port;
+        let internal = probe(own_address(node, own, &nodes), port).await;
+        let way = if internal == Answer::Accepted {
+            Way::Internal
+        } else if external.contains(name) {
+            Way::External
+        } else {
+            let other = node.external.filter(|address| !own.addresses.contains(address));
+            let has_worked = node.address.is_some_and(|address| proven.contains(&address));
+            way(internal, probe(other, port).await, has_worked || node.is_silent)
+        };
+        (name, way)
+    });
     let ways = join_all(probes).await;
 
     let before = std::mem::take(failing);
@@ -155,25 +180,24 @@ fn publish(agent: &Agent, external: BTreeSet<String>) {
     }
 }
 
-async fn way_to(node: &Node, own: &Node, port: u16) -> Way {
-    // At an address that both have, this node would answer itself.
-    let other = |address: Option<IpAddr>| address.filter(|address| !own.addresses.contains(address));
-    let internal = probe(other(node.address), port).await;
-    if internal == Answer::Accepted {
-        return Way::Internal;
-    }
-    let external = probe(other(node.external), port).await;
-    way(internal, external)
+/// Returns the InternalIP of a Node, unless another machine may answer there
+fn own_address(node: &Node, prober: &Node, nodes: &Nodes) -> Option<IpAddr> {
+    // A renamed Node is listed twice for a while, with the same ExternalIP.
+    let is_twin = |other: &Node| other.address == node.address && other.external != node.external;
+    let is_shared = nodes.0.values().any(is_twin);
+    node.address
+        .filter(|address| !is_shared && !prober.addresses.contains(address))
 }
 
-const fn way(internal: Answer, external: Answer) -> Way {
+/// `may_be_down` is true for a Node whose InternalIP has worked before, or whose kubelet has stopped reporting
+const fn way(internal: Answer, external: Answer, may_be_down: bool) -> Way {
     match (internal, external) {
         (Answer::Accepted, _) | (Answer::Refused, Answer::Refused | Answer::Silence) => Way::Internal,
         // In another site, the InternalIP may be that of an unrelated machine, which refuses.
-        (Answer::Refused | Answer::Silence, Answer::Accepted) | (Answer::Silence, Answer::Refused) => {
-            Way::External
-        }
-        (Answer::Silence, Answer::Silence) => Way::Neither,
+        (Answer::Refused | Answer::Silence, Answer::Accepted) => Way::External,
+        // A refusal may also come from a NAT in front of a machine that is down.
+        (Answer::Silence, Answer::Refused) if !may_be_down => Way::External,
+        (Answer::Silence, Answer::Refused | Answer::Silence) => Way::Neither,
     }
 }
 
@@ -216,7 +240,7 @@ fn cause_of_isolation(nodes: &Nodes, own_name: &str, silent: &[&str], port: u16)
     let names = with(&|_address| true)?;
     Some(format!(
         "no address of {names} answers; open TCP port {port} between the nodes, give them an InternalIP or ExternalIP \
-         that the others reach, or delete the Nodes that are gone"
+         that the others reach, or delete the Nodes that are gone (docs/kubernetes-reference.md)"
     ))
 }
 
@@ -238,16 +262,21 @@ mod tests {
 
     #[test]
     fn the_external_address_is_used_only_where_it_does_better() {
-        for (internal, external, expected) in [
-            (Accepted, Accepted, Way::Internal),
-            (Refused, Refused, Way::Internal),
-            (Refused, Silence, Way::Internal),
-            (Refused, Accepted, Way::External),
-            (Silence, Refused, Way::External),
-            (Silence, Accepted, Way::External),
-            (Silence, Silence, Way::Neither),
+        for (internal, external, may_be_down, expected) in [
+            (Accepted, Accepted, false, Way::Internal),
+            (Refused, Refused, false, Way::Internal),
+            (Refused, Silence, false, Way::Internal),
+            (Refused, Accepted, false, Way::External),
+            (Silence, Refused, false, Way::External),
+            (Silence, Refused, true, Way::Neither),
+            (Silence, Accepted, true, Way::External),
+            (Silence, Silence, false, Way::Neither),
         ] {
-            assert_eq!(way(internal, external), expected, "{internal:?}, {external:?}");
+            assert_eq!(
+                way(internal, external, may_be_down),
+                expected,
+                "{internal:?}, {external:?}"
+            );
         }
     }
 

@@ -58,7 +58,7 @@ struct Followed {
     /// Number of hosts that the first allocation expects
     hosts: Option<usize>,
     address: Option<IpAddr>,
-    /// Other Nodes reach this one at an ExternalIP on one of its interfaces, so weaved listens on all
+    /// Other Nodes reach this one at another address than its InternalIP, so weaved listens on all
     is_external: bool,
 }
 
@@ -279,8 +279,13 @@ impl Followed {
         // Tunnels start at the address by which the cluster knows the node, unless a NAT in front of it has that.
         let own = nodes.as_ref().and_then(|nodes| nodes.0.get(&agent.settings.node));
         let is_usable = |address: &IpAddr| !agent.settings.has_host && UdpSocket::bind((*address, 0)).is_ok();
-        let is_external = !agent.external_nodes.borrow().is_empty()
-            && own.and_then(|own| own.external).as_ref().is_some_and(is_usable);
+        let has_external = own.and_then(|own| own.external).as_ref().is_some_and(is_usable);
+        // The operator's peers cannot be at an address that several Nodes have.
+        let is_shared = nodes
+            .as_ref()
+            .is_some_and(|nodes| nodes.shares_address(&agent.settings.node));
+        let is_external = has_external && !agent.external_nodes.borrow().is_empty()
+            || is_shared && agent.settings.peers.is_some();
         let address = own.and_then(|own| own.address).filter(|_address| !is_external);
         Self {
             predecessors: predecessors(agent),
@@ -301,7 +306,7 @@ impl Followed {
                 return "the address of this Node has changed";
             }
             if now.is_external && self.address.is_some() {
-                return "other Nodes need the ExternalIP of this one";
+                return "other Nodes do not reach the InternalIP of this one";
             }
             if now.hosts != self.hosts && agent.awaits_allocation.load(Ordering::Relaxed) {
                 return "the number of Nodes has changed before the first allocation";

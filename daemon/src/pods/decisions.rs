@@ -16,14 +16,16 @@ pub(crate) fn awaited_reservation<'a>(
         return None;
     }
     let (namespace, name) = pod.split_once('/')?;
-    reservations.iter().find(|reservation| {
+    let candidates = reservations.iter().filter(|reservation| {
         let Some((of_namespace, subject)) = reservation.name.split_once('/') else {
             return false;
         };
         // After a boot, the last holder may be on a host that this one has not met again.
         let is_vacant = reservation.state != ReservationState::Held;
         is_vacant && of_namespace == namespace && may_be_for(subject, reservation.owner.as_deref(), name)
-    })
+    });
+    // A message names the pod's own one, if it has one.
+    candidates.min_by_key(|reservation| reservation.name != pod)
 }
 
 /// Returns true if a pod may ask for a reservation of its namespace; `subject` is the rest of the reservation's name

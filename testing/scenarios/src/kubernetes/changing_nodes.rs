@@ -39,10 +39,11 @@ fn act(lab: &mut Lab) -> Result<()> {
         "WeaveProblem",
         "allocates no addresses.*delete their Nodes",
     )?;
-    wait_for_event(
-        &cluster,
-        "WeaveNodesUnreachable",
-        "no InternalIP .* the Node dead",
+    // A Node whose kubelet reports no address, as before a cloud's controller has run
+    cluster.wait(
+        r#"ready='{"type": "Ready", "status": "True", "lastHeartbeatTime": "'$(date --utc +%FT%TZ)'"}'
+           kubectl patch node dead --subresource status --patch "{\"status\": {\"conditions\": [$ready]}}"
+           kubectl get events --field-selector reason=WeaveNodesUnreachable | grep 'no InternalIP .* dead'"#,
     )?;
     cluster.sh("kubectl delete node dead")?;
     wait_for_status(&cluster.nodes[0], "ok: ")?;

@@ -43,8 +43,10 @@ fn mends_files(cluster: &Cluster) -> Result<()> {
         "sed -i s,/etc/cni/net.d,/etc/cni/other, /run/containerd.toml; kill $(cat /run/containerd.pid)",
     )?;
     for damage in [
-        "chmod -x weave-cni",
+        "chmod -x weave-cni loopback",
         "cp portmap weave-cni",
+        "rm loopback weave-ipam",
+        // Right after its repair, this leaves the same files as before that.
         "rm loopback weave-ipam",
         "cd ..; mv bin old; mkdir bin; cp old/bandwidth bin",
     ] {
