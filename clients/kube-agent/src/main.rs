@@ -157,7 +157,7 @@ async fn run() -> Result<()> {
     host::make_sysctls_writable();
     let agent = Agent {
         weaved: api_client::Client::new(&settings.socket),
-        external_nodes: watch::Sender::new(reach::stored(&settings.state_dir)),
+        external_nodes: watch::Sender::new(reach::stored(&settings)),
         settings,
         namespace_ranges: watch::Sender::new(None),
         nodes: watch::Sender::new(None),

@@ -8,7 +8,6 @@ use std::convert::Infallible;
 use std::fs;
 use std::io::ErrorKind;
 use std::net::IpAddr;
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use api::{ConnectionState, routes};
@@ -19,6 +18,7 @@ use tokio::time::{sleep, timeout};
 use crate::Agent;
 use crate::nodes::{Node, Nodes};
 use crate::notices::Reason;
+use crate::settings::Settings;
 
 /// File in the state directory with these Nodes, so that the next pod needs no time to find them again
 pub(crate) const FILE: &str = "external-nodes.json";
@@ -61,8 +61,12 @@ struct Doubts {
 }
 
 /// Returns the Nodes that the last pod has reached by their ExternalIP
-pub(crate) fn stored(directory: &Path) -> BTreeSet<String> {
-    let bytes = fs::read(directory.join(FILE)).unwrap_or_default();
+pub(crate) fn stored(settings: &Settings) -> BTreeSet<String> {
+    // With the operator's peers nothing is probed, so nothing would ever leave the set.
+    if settings.peers.is_some() {
+        return BTreeSet::new();
+    }
+    let bytes = fs::read(settings.state_dir.join(FILE)).unwrap_or_default();
     serde_json::from_slice(&bytes).unwrap_or_default()
 }
 
