@@ -16,6 +16,7 @@ use tokio::sync::watch;
 use crate::Agent;
 use crate::annotations::{self, ADDRESS_RANGES};
 use crate::api_server::{self, WATCH_TIMEOUT};
+use crate::settings::list_items;
 
 /// Number of whole Namespace objects in memory at a time
 const PAGE: u32 = 200;
@@ -38,21 +39,14 @@ impl NamespaceRanges {
 
     fn set(&mut self, name: String, annotation: Option<&str>) {
         // A pod that chooses an address is told about an invalid entry.
-        let ranges = Vec::from_iter(entries(annotation).filter_map(|text| text.parse().ok()));
+        let items = list_items(annotation.unwrap_or_default());
+        let ranges = Vec::from_iter(items.filter_map(|text| text.parse().ok()));
         if ranges.is_empty() {
             self.0.remove(&name);
         } else {
             self.0.insert(name, ranges);
         }
     }
-}
-
-/// Splits the annotation of a Namespace
-pub(crate) fn entries(annotation: Option<&str>) -> impl Iterator<Item = &str> {
-    let entries = annotation
-        .unwrap_or_default()
-        .split(|c: char| c == ',' || c.is_whitespace());
-    entries.filter(|text| !text.is_empty())
 }
 
 /// Returns none until the API server has told all of them; weaved goes by the stored ones meanwhile

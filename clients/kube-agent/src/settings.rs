@@ -204,13 +204,7 @@ impl Variables<'_> {
 
     /// Parses items with commas or spaces between them
     fn list<T: FromStr<Err: Display>>(&self, name: &str) -> Result<Option<Vec<T>>> {
-        let parse_all = |text: String| {
-            let items = text.split(|c: char| c == ',' || c.is_whitespace());
-            items
-                .filter(|item| !item.is_empty())
-                .map(|item| parse(name, item))
-                .collect()
-        };
+        let parse_all = |text: String| list_items(&text).map(|item| parse(name, item)).collect();
         self.get(name).map(parse_all).transpose()
     }
 
@@ -284,6 +278,12 @@ impl Variables<'_> {
         added.retain(|(name, _value)| self.get(name).is_none());
         added
     }
+}
+
+/// Splits a variable or an annotation at commas and spaces
+pub(crate) fn list_items(text: &str) -> impl Iterator<Item = &str> {
+    let items = text.split(|c: char| c == ',' || c.is_whitespace());
+    items.filter(|item| !item.is_empty())
 }
 
 fn parse<T: FromStr<Err: Display>>(name: &str, text: &str) -> Result<T> {

@@ -64,16 +64,10 @@ impl ControlPlane {
         snapshot.internal = internal
             .flat_map(|network| network.subnets.iter().copied())
             .collect();
-        let is_covered = |address: &IpAddr| {
-            snapshot
-                .routes
-                .iter()
-                .any(|route| route.listed.prefix.contains(*address))
-        };
         snapshot.underlay = self
             .underlay_addresses()
             .map(|(address, _host)| address)
-            .filter(is_covered)
+            .filter(|address| snapshot.routes_cover(*address))
             .collect();
         let mut paths = self
             .topology

@@ -118,6 +118,13 @@ impl AdvertisedRoute {
 }
 
 impl Floating {
+    /// Returns true if the prefix of any route has the address
+    pub fn routes_cover(&self, address: IpAddr) -> bool {
+        self.routes
+            .iter()
+            .any(|route| route.listed.prefix.contains(address))
+    }
+
     /// Returns the routes for which containers have rules; the first one that covers a packet counts
     pub fn in_use(&self) -> impl Iterator<Item = &AdvertisedRoute> {
         self.routes.iter().filter(|route| {

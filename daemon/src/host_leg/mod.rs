@@ -28,6 +28,7 @@ pub(crate) use self::forwarding::Ipv6Forwarding;
 use crate::addresses::dns_addresses::ListenAddresses;
 use crate::dual_stack::DualStack;
 use crate::namespaces::{Failure, Namespaces};
+use crate::registry;
 
 /// Returns [`HOST_CONTAINER`] as an id
 pub(crate) fn host_container() -> Result<model::ContainerId, ApiError> {
@@ -353,13 +354,13 @@ impl HostLeg {
             let why = store::line(error);
             not_on_disk(format!(
                 "{} was removed from this host, but a restart may restore it: {why}",
-                list(&gone)
+                registry::text(&gone)
             ))
         })?;
         rules.map_err(|error| {
             let text = format!(
                 "{} was removed from this host, but the rules were not: {}",
-                list(&gone),
+                registry::text(&gone),
                 error.message
             );
             ApiError::new(error.kind, text)
@@ -464,11 +465,6 @@ impl Inner {
         let mac = link.mac.context("the device has no Ethernet address")?;
         Ok(link::announce(self.links.netns(), self.device(), mac, addresses).await?)
     }
-}
-
-fn list(addresses: &[IpNetwork]) -> String {
-    let all: Vec<String> = addresses.iter().map(ToString::to_string).collect();
-    all.join(", ")
 }
 
 fn not_on_disk(text: String) -> ApiError {

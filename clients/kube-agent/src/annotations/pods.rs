@@ -17,10 +17,11 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::{ADDRESS_RANGES, IP_ADDRESS, KEEP_ADDRESS, STATEFUL_SET, lookups, value};
+use crate::Agent;
 use crate::api_server::{self, WATCH_TIMEOUT};
 use crate::pod_list::ListedPod;
 use crate::policies::MIRROR;
-use crate::{Agent, cluster_addresses};
+use crate::settings::list_items;
 
 /// Pause before the list is sent again, for a changed Namespace or a pod that has started meanwhile
 const REFRESH: Duration = Duration::from_secs(10);
@@ -128,7 +129,7 @@ pub(super) async fn authorize(pod: &mut PodDescription, api: &kube::Client) {
 }
 
 fn check_ranges(address: Ipv4Addr, ranges: Option<&str>) -> Result<(), String> {
-    for text in cluster_addresses::entries(ranges) {
+    for text in list_items(ranges.unwrap_or_default()) {
         let invalid =
             |_error| format!("{ADDRESS_RANGES} of the Namespace has {text:?}; expected IPv4 subnets");
         if text.parse::<Ipv4Network>().map_err(invalid)?.contains(address) {

@@ -168,10 +168,7 @@ impl View {
             }
         }
         // Pods have to reach the API server and the kubelets, whatever becomes of the routers.
-        let is_covered = |host: &&IpAddr| {
-            let mut routes = self.floating.routes.iter();
-            routes.any(|route| route.listed.prefix.contains(**host))
-        };
+        let is_covered = |host: &&IpAddr| self.floating.routes_cover(**host);
         let hosts = self.cluster_hosts.iter().filter(is_covered);
         let hosts = hosts.chain(&self.floating.underlay);
         routing.exempt.extend(hosts.copied().map(IpNetwork::from));

@@ -198,10 +198,14 @@ fn changes_in_another_namespace_stay_there() {
 #[cfg_attr(not(all(has_root, has_ipv6)), ignore = "needs root and IPv6")]
 fn ipv6_is_disabled_only_on_a_device_without_a_configured_address() {
     with_test_host(|links| async move {
-        sh("ip link add weave up type veth peer far && ip link set far up");
+        run("ip", &["link", "add", "weave", "type", "veth", "peer", "far"]);
+        for device in ["weave", "far"] {
+            run("ip", &["link", "set", device, "up"]);
+        }
         let device = name("weave");
         let address = "fd00::1/64".parse().unwrap();
         let shown = || run("ip", &["-6", "-o", "address", "show", "dev", "weave"]);
+        assert!(shown().contains("fe80:"), "the kernel adds a link-local address");
         // Each round lets the check begin at a later moment of the addition.
         for delay in 0..100 {
             links.disable_unused_ipv6(&device).await.unwrap();
