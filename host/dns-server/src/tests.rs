@@ -184,7 +184,15 @@ async fn follows_changes_of_names_and_addresses() {
         address: wanted[2],
         ..server
     };
-    let dug = asked.dig("c1.weave.local A +tries=30 +time=1").await;
+    // dig repeats a refused query at once, so its own tries do not outlast a late bind.
+    let deadline = Instant::now() + PATIENCE;
+    let dug = loop {
+        let dug = asked.dig("c1.weave.local A").await;
+        if dug.status == "NOERROR" || Instant::now() > deadline {
+            break dug;
+        }
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    };
     assert_eq!(dug.status, "NOERROR", "{}", dug.text);
     asked.stop().await;
 }
