@@ -69,9 +69,12 @@ struct State {
     /// Host on which a policy was changed
     #[serde(skip_serializing_if = "Option::is_none")]
     author: Option<PeerRef>,
-    /// Reason for which a frame has not passed the port of a container
+    /// Reason for which a frame has not passed the port of a container, or a lookup was refused
     #[serde(skip_serializing_if = "Option::is_none")]
     cause: Option<String>,
+    /// Name of that lookup
+    #[serde(skip_serializing_if = "Option::is_none")]
+    domain: Option<String>,
     /// Codes of all problems or warnings of the subject
     #[serde(skip_serializing_if = "Vec::is_empty")]
     codes: Vec<String>,
@@ -197,7 +200,7 @@ fn denials(daemon: &Daemon, last: &mut u64) -> Vec<Event> {
     denials.into_iter().map(event).collect()
 }
 
-/// Returns the changes of policies and the refused frames after `last`, which becomes the time of the latest
+/// Returns the changes of policies and the refused frames and lookups after `last`, which becomes the time of the latest
 fn of_policies(daemon: &Daemon, last: &mut u64) -> Vec<Event> {
     let mut events = daemon.call(&routes::POLICY_EVENTS).unwrap_or_default();
     events.retain(|event| event.unix_ms > *last);
@@ -210,19 +213,24 @@ fn of_policies(daemon: &Daemon, last: &mut u64) -> Vec<Event> {
             "overruled",
             "dropped",
             "audited",
+            "refused",
         ];
         let state = states.into_iter().find(|state| *state == event.state)?;
         Some(Event {
             unix_ms: event.unix_ms,
-            kind: if event.cause.is_some() {
-                "frame"
-            } else {
-                "policy_change"
+            kind: match (&event.domain, &event.cause) {
+                (Some(_), _) => "lookup",
+                (None, Some(_)) => "frame",
+                (None, None) => "policy_change",
             },
-            subject: event.subject,
+            subject: match &event.domain {
+                Some(domain) => format!("{} -> {domain}", event.subject),
+                None => event.subject,
+            },
             state: State {
                 author: event.author,
                 cause: event.cause,
+                domain: event.domain,
                 ..State::from(state)
             },
         })

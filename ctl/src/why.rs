@@ -26,7 +26,7 @@ pub(crate) struct WhyArgs {
     /// Container that sends, on any host: its DNS name, pod, id or address
     #[arg(value_name = "FROM", add = completion::names())]
     pub(crate) from: String,
-    /// Container that receives, on any host: its DNS name, pod, id or address
+    /// Container that receives, on any host: its DNS name, pod, id or address; or a domain, if policies list any
     #[arg(value_name = "TO", add = completion::names())]
     pub(crate) to: String,
     /// Port to connect to, for example tcp/80; for udp and sctp, only the network policies are asked
@@ -141,6 +141,11 @@ pub(crate) fn why(args: &WhyArgs, daemon: &Daemon) -> Result<()> {
     let trace = match daemon.call_with(&routes::TRACE, &request) {
         // No probe reaches an address outside the network, but policies apply to it.
         Err(error) if error.is_not_found() && has_address && has_policies() => return verdict(args, &daemon),
+        Err(error) if args.to.contains('.') && !has_address && !args.ipv6 => {
+            let explained = daemon.call_with(&routes::EXPLAIN_POLICIES, &request_of(args));
+            let of_domain = explained.ok().filter(|explained| explained.domain.is_some());
+            return conclude(&of_domain.ok_or_else(|| cannot_tell(error))?, args.format);
+        }
         traced => traced.map_err(cannot_tell)?,
     };
     let ipv6 = match daemon.call_with(&routes::PROBE_IPV6, &request) {
@@ -229,7 +234,12 @@ fn verdict(args: &WhyArgs, daemon: &Daemon) -> Result<()> {
             explanation = explain_service(args, &service, daemon)?;
         }
     }
-    print::answer(&explanation, args.format, text::Explanation)?;
+    conclude(&explanation, args.format)
+}
+
+/// Prints an explanation, and turns it into the exit status
+fn conclude(explanation: &PolicyExplanation, format: Format) -> Result<()> {
+    print::answer(explanation, format, text::Explanation)?;
     match (explanation.verdict.allowed, explanation.escapes) {
         (true, _) => Ok(()),
         (false, true) => Err(CannotTell.into()),

@@ -57,6 +57,9 @@ pub(crate) fn known(agent: &Agent) -> Option<ClusterAddresses> {
     let mut addresses = ClusterAddresses::default();
     addresses.avoided_ranges = BTreeSet::from_iter(ranges.0.into_values().flatten());
     addresses.hosts = of_nodes.chain(&survey.api_servers).copied().collect();
+    let dns = agent.cluster_dns.borrow().clone();
+    addresses.dns_server = dns.server;
+    addresses.dns_domain = dns.domain;
     Some(addresses)
 }
 

@@ -52,6 +52,7 @@ pub(crate) async fn run(agent: &Agent) -> Infallible {
     let mut runs = agent.run.subscribe();
     let mut nodes = agent.nodes.subscribe();
     let mut external_nodes = agent.external_nodes.subscribe();
+    let mut cluster_dns = agent.cluster_dns.subscribe();
     let mut has_been_ready = false;
     loop {
         let run = *runs.borrow_and_update();
@@ -85,6 +86,7 @@ pub(crate) async fn run(agent: &Agent) -> Infallible {
         tokio::select! {
             () = sleep(interval) => {}
             _other_run = runs.changed() => {}
+            _other_dns = cluster_dns.changed() => {}
             _other_nodes = async { tokio::join!(nodes.changed(), sleep(SOON)) } => {}
         }
     }

@@ -16,6 +16,7 @@ mod annotations;
 mod api_server;
 mod cluster;
 mod cluster_addresses;
+mod cluster_dns;
 mod cni_files;
 mod handover;
 mod host;
@@ -52,9 +53,10 @@ use anyhow::Result;
 use clap::{Parser, Subcommand};
 use ipnetwork::Ipv6Network;
 use options::LogOptions;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use crate::cluster_addresses::NamespaceRanges;
+use crate::cluster_dns::ClusterDns;
 use crate::handover::Predecessor;
 use crate::nodes::Nodes;
 use crate::notices::Notices;
@@ -96,6 +98,9 @@ struct Agent {
     survey: watch::Sender<Option<Arc<Survey>>>,
     /// None until the API server has listed the Namespaces
     namespace_ranges: watch::Sender<Option<NamespaceRanges>>,
+    cluster_dns: watch::Sender<ClusterDns>,
+    /// A policy has domains
+    needs_cluster_dns: Notify,
     /// Names of the Nodes that this one reaches only by their ExternalIP
     external_nodes: watch::Sender<BTreeSet<String>>,
     run: watch::Sender<Run>,
@@ -160,6 +165,8 @@ async fn run() -> Result<()> {
         external_nodes: watch::Sender::new(reach::stored(&settings)),
         settings,
         namespace_ranges: watch::Sender::new(None),
+        cluster_dns: watch::Sender::default(),
+        needs_cluster_dns: Notify::new(),
         nodes: watch::Sender::new(None),
         survey: watch::Sender::new(None),
         run: watch::Sender::new(Run::Starting),
@@ -185,6 +192,7 @@ async fn run() -> Result<()> {
         never = nodes::follow(api.clone(), &agent.nodes) => match never {},
         never = survey::follow(&agent, api.clone()) => match never {},
         never = cluster_addresses::follow(api.clone(), &agent.namespace_ranges) => match never {},
+        never = cluster_dns::follow(&agent, api.clone()) => match never {},
         never = reach::run(&agent) => match never {},
         never = local::run(&agent) => match never {},
         never = advice::run(&agent) => match never {},

@@ -8,10 +8,11 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use api::{AddressSpec, ExposeScope};
-use model::{IfName, NetworkName, Target};
+use model::{Domain, IfName, NetworkName, Target};
 use options::{IpallocRange, Ipv6Choice};
 
 use crate::annotations::ClusterRoute;
+use crate::cluster_dns::ClusterDns;
 use crate::shared::FormerRanges;
 
 /// Variables of Weave Net that weaved has under another name
@@ -97,6 +98,8 @@ pub(crate) struct Settings {
     pub(crate) datapath: IfName,
     /// Address under which pods reach the API server, usually the first one of the Services
     pub(crate) api_server: Option<Ipv4Addr>,
+    /// The DNS server and the domain of the cluster, as far as the operator has given them
+    pub(crate) cluster_dns: ClusterDns,
     /// Ranges of the pod network from which the cluster moves
     pub(crate) move_from: Option<FormerRanges>,
     /// The agent writes the list of CNI plugins
@@ -163,6 +166,12 @@ impl Settings {
             api_server: pod
                 .get("KUBERNETES_SERVICE_HOST")
                 .and_then(|host| host.parse().ok()),
+            cluster_dns: ClusterDns {
+                server: pod.parsed("CLUSTER_DNS")?,
+                domain: pod
+                    .parsed::<Domain>("CLUSTER_DOMAIN")?
+                    .map(|domain| domain.as_str().to_owned()),
+            },
             move_from,
             writes_list: pod.flag("WRITE_CNI_CONFIG")?.unwrap_or(true),
             hairpin: pod.flag("HAIRPIN_MODE")?,

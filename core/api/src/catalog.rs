@@ -243,8 +243,11 @@ catalog! {
     POLICY_ON_PEER = "policy_on_peer", Error, Policy, probe: false, "policies.md",
         "Another host does not enforce policies.",
         "Start or upgrade its weaved, without `--network-policy=off`.";
+    DOMAINS_ON_PEER = "domains_on_peer", Warning, Policy, probe: false, "domains.md",
+        "Another host is too old for policies by domain name, and allows nothing for them.",
+        "Upgrade its weaved.";
     POLICY_IN_CONTAINER = "policy_in_container", Error, Policy, probe: false, "policies.md",
-        "The other interfaces of an isolated container lack their rules.",
+        "An isolated container lacks the rules for its other interfaces, or for its lookups.",
         "Remove the cause in the message, or restart the container.";
     TABLE_FULL = "table_full", Error, TableFull, probe: false, "capacity.md",
         "A table of ports, MAC addresses, flows or replicated entries is full.",

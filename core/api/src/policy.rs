@@ -260,7 +260,7 @@ impl Attempt {
 pub struct VerdictRequest {
     /// Client: the id, DNS name or pod of a container, or any address; an IPv6 address at either end asks about IPv6
     pub from: String,
-    /// Server, in the same way
+    /// Server, in the same way; for an explanation, also a domain name if the policies of the client list any
     pub to: String,
     /// Number of the IP protocol
     pub protocol: u8,

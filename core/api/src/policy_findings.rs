@@ -11,7 +11,8 @@ use crate::{Attempt, PeerRef, PolicyVerdict};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct PolicyGap {
-    /// Identifier of the cause: `open_interface`, `namespace_of_image` or `invalid_namespace`
+    /// Identifier of the cause: `open_interface`, `namespace_of_image` or `invalid_namespace`; for domain rules,
+    /// `capability` or `own_stack`
     pub kind: String,
     /// Host of the container
     pub host: PeerRef,
@@ -33,7 +34,7 @@ impl PolicyGap {
     }
 }
 
-/// A change of a policy, or a frame that has not passed the port of a container
+/// A change of a policy, a frame that has not passed the port of a container, or a refused lookup
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct PolicyEvent {
@@ -41,12 +42,13 @@ pub struct PolicyEvent {
     pub unix_ms: u64,
     /// The policy, or the container
     pub subject: String,
-    /// Identifier: `created`, `replaced`, `deleted` or `overruled` for a policy, `dropped` or `audited` for a frame
+    /// Identifier: `created`, `replaced`, `deleted` or `overruled` for a policy, `dropped` or `audited` for a frame,
+    /// `refused` or `audited` for a lookup
     pub state: String,
     /// Host on which a policy was changed, if it is known
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub author: Option<PeerRef>,
-    /// Reason for which a frame does not pass
+    /// Reason for which a frame or a lookup does not pass
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<String>,
     /// The container has sent the frame with a source that it must not use
@@ -55,6 +57,9 @@ pub struct PolicyEvent {
     /// That source, if it is an IPv4 address
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<Ipv4Addr>,
+    /// The name of a lookup, with escapes for unprintable bytes
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub domain: Option<String>,
 }
 
 impl PolicyEvent {
@@ -68,6 +73,7 @@ impl PolicyEvent {
             cause: None,
             is_forgery: false,
             source: None,
+            domain: None,
         }
     }
 }
@@ -88,6 +94,9 @@ pub struct PolicyExplanation {
     /// The addresses of a connection over IPv6
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ipv6: Option<crate::Ipv6Ends>,
+    /// The server, if it is a domain name; `attempt.to` is then 0.0.0.0 until the client has looked it up
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub domain: Option<String>,
 }
 
 impl From<PolicyVerdict> for PolicyExplanation {
@@ -97,6 +106,7 @@ impl From<PolicyVerdict> for PolicyExplanation {
             escapes: false,
             notes: Vec::new(),
             ipv6: None,
+            domain: None,
         }
     }
 }

@@ -105,6 +105,12 @@ pub struct ClusterAddresses {
     /// The addresses of the Nodes and API servers, which pods reach without an advertised route
     #[schemars(with = "Vec<IpAddr>")]
     pub hosts: BTreeSet<IpAddr>,
+    /// The address of the cluster's DNS Service; if absent, the last known one stays
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub dns_server: Option<Ipv4Addr>,
+    /// The domain of the cluster's own names, such as `cluster.local`; if absent, the last known one stays
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub dns_domain: Option<String>,
 }
 
 /// A question of weaved about a pod that is starting

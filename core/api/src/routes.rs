@@ -253,10 +253,12 @@ routes! {
     POLICY_VERDICT: GET "/v1/policies/verdict", VerdictRequest => PolicyVerdict;
     /// The latest connections that policies have forbidden on this host, at a limited rate
     DENIALS: GET "/v1/policies/denials", () => Vec<Denial> as Vec<DualStackDenial>;
-    /// The latest changes of policies, and frames that have not passed the port of a container of this host
+    /// The latest changes of policies, and the frames and lookups of this host's containers that have not passed
     POLICY_EVENTS: GET "/v1/policies/events", () => Vec<PolicyEvent>;
     /// Containers of all hosts that policies protect less than it seems
     POLICY_GAPS: GET "/v1/policies/gaps", () => Vec<PolicyGap>;
+    /// Containers of all hosts that could get around their domain rules; weaved asks the hosts for it
+    POLICY_BYPASSES: GET "/v1/policies/bypasses", () => Vec<PolicyGap>;
     /// Verdict of the policies for the addresses that the packets of a connection really have, with its limits
     EXPLAIN_POLICIES: GET "/v1/policies/explanation", VerdictRequest => PolicyExplanation;
     /// The containers that a change of policies would isolate, and the connections that it would end

@@ -53,7 +53,7 @@ mod upstream;
 mod version;
 mod zone;
 
-pub use answer::{Answer, Authority, Networks, Transport, docker_resolver, refused, servfail};
+pub use answer::{Answer, Authority, Networks, Transport, docker_resolver, filtered, refused, servfail};
 pub use budget::{Fill, MAX_ENTRIES, MAX_TEXT_BYTES, MAX_WAITING_BYTES, MAX_WEIGHT, MAX_ZONES, Refused};
 pub use copies::RETENTION;
 pub use entry::{Entry, Filter, Listed, OUTSIDE};

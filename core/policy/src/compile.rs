@@ -9,9 +9,10 @@ use api::{PolicyOrigin, PortProtocol};
 use model::Mac;
 use serde::Serialize;
 
+use crate::domains::{DomainRules, DomainSets};
 use crate::member_sets::MemberSets;
 use crate::plan::{Allow, Guard, Members, Peers, Plan, PortRange, merge_ranges};
-use crate::spec::{Block, Direction, Peer, Policy, Rule};
+use crate::spec::{Block, Direction, Peer, Policy, Port};
 use crate::trie::TrieSet;
 use crate::world::{Workload, World};
 
@@ -35,6 +36,7 @@ pub struct Compiler {
     sets: Sets,
     /// By the name of the interface, or by the address on another host; they last as long as the policies
     compiled: BTreeMap<String, Compiled>,
+    pub(crate) domain_sets: DomainSets,
 }
 
 /// The guard of an interface, and what it was made of
@@ -53,6 +55,7 @@ struct Isolation {
     egress: Vec<Arc<Policy>>,
     /// For ingress and for egress
     covers_whole: [bool; 2],
+    domains: Option<Arc<DomainRules>>,
 }
 
 /// Workloads that a rule refers to
@@ -170,6 +173,11 @@ impl Compiler {
             .get(device)
             .map_or([false; 2], |it| it.isolation.covers_whole)
     }
+
+    /// Like [`World::domain_rules`], for an interface of the last plan
+    pub(crate) fn domain_rules(&self, device: &str) -> Option<Arc<DomainRules>> {
+        self.compiled.get(device)?.isolation.domains.clone()
+    }
 }
 
 impl Compiled {
@@ -193,6 +201,7 @@ impl Isolation {
         let [ingress, egress] = both;
         Self {
             workload: Arc::clone(workload),
+            domains: DomainRules::of(workload, egress.iter().map(Arc::as_ref)).map(Arc::new),
             ingress,
             egress,
             covers_whole,
@@ -344,9 +353,15 @@ impl Rules<'_> {
                 if rule.peers.is_empty() && rule.ports.is_empty() {
                     return None;
                 }
+                // Domains get their rules with their addresses.
+                let is_other = |peer: &&Peer| direction == Direction::Ingress || peer.domain().is_none();
+                let peers = Vec::from_iter(rule.peers.iter().filter(is_other));
+                if peers.is_empty() && !rule.peers.is_empty() {
+                    continue;
+                }
                 self.add(
                     &mut rules,
-                    rule,
+                    (&peers, rule.ports),
                     (workload.origin, &workload.namespace),
                     (workload, direction),
                 );
@@ -358,12 +373,12 @@ impl Rules<'_> {
     fn add(
         &mut self,
         rules: &mut Vec<Allow>,
-        rule: Rule<'_>,
+        (peers, rule_ports): (&[&Peer], &[Port]),
         home: (PolicyOrigin, &str),
         (own, direction): (&Workload, Direction),
     ) {
         let mut ports = BTreeSet::new();
-        for port in rule.ports {
+        for port in rule_ports {
             let protocol = port.protocol;
             let range = |(first, last)| PortRange {
                 protocol,
@@ -377,11 +392,11 @@ impl Rules<'_> {
                 }
                 // Each server may have another number for the name.
                 (Err(name), Direction::Egress) => {
-                    for peer in rule
-                        .peers
+                    for peer in peers
                         .iter()
+                        .copied()
                         .map(Some)
-                        .chain(rule.peers.is_empty().then_some(None))
+                        .chain(peers.is_empty().then_some(None))
                     {
                         let selected = self.get(Selection::new(home, peer, Some((protocol, name))));
                         rules.extend(selected.iter().map(|(number, (members, _addresses))| Allow {
@@ -392,15 +407,15 @@ impl Rules<'_> {
                 }
             }
         }
-        if rule.ports.is_empty() || !ports.is_empty() {
+        if rule_ports.is_empty() || !ports.is_empty() {
             rules.push(Allow {
-                peers: (!rule.peers.is_empty()).then(|| self.peers(rule.peers, home)),
+                peers: (!peers.is_empty()).then(|| self.peers(peers, home)),
                 ports: (!ports.is_empty()).then(|| ports.into_iter().collect()),
             });
         }
     }
 
-    fn peers(&mut self, peers: &[Peer], home: (PolicyOrigin, &str)) -> Vec<Peers> {
+    fn peers(&mut self, peers: &[&Peer], home: (PolicyOrigin, &str)) -> Vec<Peers> {
         let ranges = ranges(peers.iter().filter_map(|peer| peer.ip_block.as_ref()));
         let mut all = Vec::from_iter((!ranges.is_empty()).then_some(Peers::Ranges(ranges)));
         for peer in peers.iter().filter(|peer| peer.ip_block.is_none()) {

@@ -52,6 +52,9 @@ pub struct Details {
     /// It checks the IPv6 sources of its containers against this prefix
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ipv6_prefix: Option<Ipv6Prefix>,
+    /// It knows rules for domain names, for which releases up to 0.5.0 allow nothing
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub knows_domains: bool,
 }
 
 /// An interface outside this network by which an isolated container escapes its policies

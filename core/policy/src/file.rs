@@ -7,6 +7,7 @@
 //!                             └─ another kind ───────► counted
 //! ```
 
+mod annotations;
 mod documents;
 mod labels;
 mod lenient;
@@ -205,6 +206,12 @@ impl Reader<'_> {
             .ok_or_else(|| node.fault("the policy has no metadata"))?;
         let (name, line) = self.name(metadata)?;
         let spec = fields.get("spec").map(spec).transpose()?.unwrap_or_default();
+        let annotations = metadata.fields()?.get("annotations");
+        let spec = annotations::add_domains(spec, annotations)?;
+        if self.contents.warnings.len() < NOTES_LIMIT {
+            let slip = annotations.and_then(annotations::misspelling);
+            self.contents.warnings.extend(slip.as_ref().map(Fault::to_string));
+        }
         let free = NOTES_LIMIT - self.contents.warnings.len();
         if !self.options.any_labels && free > 0 {
             let faults = fields.get("spec").map(labels::faults).unwrap_or_default();
@@ -227,7 +234,7 @@ impl Reader<'_> {
                 .ok_or_else(|| origin.fault(format!("the entry has no {key}")))
         };
         let (name, line) = self.name(required("policy")?)?;
-        let spec = spec(required("spec")?)?;
+        let spec = annotations::add_domains(spec(required("spec")?)?, fields.get("annotations"))?;
         if let Some(fault) = fields.get("fault") {
             if !self.options.accepts_faults {
                 return Err(

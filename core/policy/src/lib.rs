@@ -12,6 +12,7 @@
 mod cluster;
 mod compile;
 mod details;
+mod domains;
 pub mod file;
 pub mod flow;
 mod frames;
@@ -35,6 +36,7 @@ pub use api::NAMESPACE_LABEL;
 pub use cluster::Cluster;
 pub use compile::{Compiler, Endpoint};
 pub use details::{Details, FullReport, OpenWay};
+pub use domains::{DOMAINS_ANNOTATION, DomainRules, Resolved, is_domain_name};
 pub use frames::{FrameFault, Given, GivenSets, Notice, Sources};
 pub use holders::Holders;
 pub use host::{Claim, HostReport, Identity, selectable};

@@ -20,7 +20,9 @@ impl Spec {
                 continue;
             }
             for (index, rule) in self.rules(direction).iter().enumerate() {
-                let of_peers = rule.peers.iter().filter_map(|peer| of_peer(peer, has_ipv6));
+                let is_domain = |peer: &Peer| direction == Direction::Egress && peer.domain().is_some();
+                let others = rule.peers.iter().filter(|peer| !is_domain(peer));
+                let of_peers = others.filter_map(|peer| of_peer(peer, has_ipv6));
                 let of_ports = rule.ports.iter().filter_map(of_port);
                 let distinct: BTreeSet<String> = of_peers.chain(of_ports).collect();
                 lines.extend(

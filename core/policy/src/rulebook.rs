@@ -7,6 +7,7 @@ use std::sync::Arc;
 use api::{PolicyOrigin, PortProtocol};
 
 use crate::compile::{Compiler, Endpoint};
+use crate::domains::{DomainRules, Resolved};
 use crate::frames::{Given, Sources};
 use crate::ipv6::{Ipv6Rules, Twins};
 use crate::member_sets::MemberSets;
@@ -36,6 +37,8 @@ pub struct Rulebook {
     pub passes_multicast: bool,
     /// The rules for the other interfaces of containers, by the name of their end on the host
     pub outside: BTreeMap<String, Outside>,
+    /// The containers whose lookups are filtered, by the name of their end on the host
+    pub domains: BTreeMap<String, Arc<DomainRules>>,
     /// None without `--ipv6-prefix`; isolated containers then have no IPv6
     pub ipv6: Option<Ipv6Rules>,
     /// The containers for which policies cover only this network, for ingress and for egress
@@ -44,7 +47,7 @@ pub struct Rulebook {
 
 /// The rules for the interfaces that a container has outside this network
 ///
-/// Selectors stand for addresses of this network, so these rules have only blocks of addresses.
+/// Selectors stand for addresses of this network, so these rules have only blocks, and the addresses of domains.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Outside {
@@ -135,7 +138,10 @@ impl Compiler {
             };
             let covered = self.covers_whole(&endpoint.device);
             let covers = |direction| of_direction(covered, direction);
-            if covers(Direction::Egress) {
+            if let Some(rules) = self.domain_rules(&endpoint.device) {
+                // Its lookups end inside it. The server of the host would answer a query that gets past that filter.
+                rulebook.domains.insert(endpoint.device.clone(), rules);
+            } else if covers(Direction::Egress) {
                 allow_egress(guard, host.name_servers.iter().map(to_name_server));
             }
             let outside = |direction| {
@@ -171,6 +177,13 @@ impl Compiler {
         }
         rulebook.plan = Arc::new(plan);
         rulebook
+    }
+
+    /// Allows the addresses that the containers of [`Rulebook::domains`] have looked up, which have the same keys
+    ///
+    /// Call it after the rules for IPv6 were added, which would otherwise copy these.
+    pub fn allow_resolved(&mut self, rulebook: &mut Rulebook, resolved: &BTreeMap<String, Arc<Resolved>>) {
+        self.domain_sets.allow(rulebook, resolved);
     }
 }
 

@@ -62,6 +62,19 @@ checked!(Selector, "a selector with matchLabels or matchExpressions");
 checked!(Requirement, "key, operator and values");
 
 impl Selector {
+    pub(crate) fn of_label(key: String, value: &str) -> Self {
+        Self {
+            match_labels: [(key, value.to_owned())].into(),
+            match_expressions: Vec::new(),
+        }
+    }
+
+    /// Returns the key and the value, if it asks for one label and nothing else
+    pub(crate) fn only_label(&self) -> Option<(&str, &str)> {
+        let (key, value) = self.match_labels.first_key_value()?;
+        (self.match_labels.len() == 1 && self.match_expressions.is_empty()).then_some((key, value))
+    }
+
     pub(crate) fn matches(&self, labels: &Labels) -> bool {
         let mut equal = self.match_labels.iter();
         equal.all(|(key, value)| labels.get(key) == Some(value))

@@ -77,7 +77,7 @@ pub struct Spec {
         deserialize_with = "or_default",
         skip_serializing_if = "Vec::is_empty"
     )]
-    policy_types: Vec<Direction>,
+    pub(crate) policy_types: Vec<Direction>,
     #[serde(
         default,
         deserialize_with = "or_default",
@@ -89,7 +89,7 @@ pub struct Spec {
         deserialize_with = "or_default",
         skip_serializing_if = "Vec::is_empty"
     )]
-    egress: Vec<EgressRule>,
+    pub(crate) egress: Vec<EgressRule>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -111,19 +111,19 @@ struct IngressRule {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a rule with to or ports")]
-struct EgressRule {
+pub(crate) struct EgressRule {
     #[serde(
         default,
         deserialize_with = "or_default",
         skip_serializing_if = "Vec::is_empty"
     )]
-    to: Vec<Peer>,
+    pub(crate) to: Vec<Peer>,
     #[serde(
         default,
         deserialize_with = "or_default",
         skip_serializing_if = "Vec::is_empty"
     )]
-    ports: Vec<Port>,
+    pub(crate) ports: Vec<Port>,
 }
 
 /// A rule of either direction; an empty list stands for all
@@ -204,13 +204,20 @@ impl Spec {
 
     /// Returns true if it also covers the interfaces that its containers have outside this network
     pub fn covers_whole_container(&self) -> bool {
-        self.pod_selector.has_scope()
+        self.pod_selector.has_scope() || self.has_domains()
     }
 
     /// Makes it cover all interfaces of its containers, by the requirement of [`SCOPE_KEY`](crate::SCOPE_KEY)
     #[must_use]
     pub fn for_whole_container(mut self) -> Self {
         self.pod_selector.add_scope();
+        self
+    }
+
+    /// Undoes [`Self::for_whole_container`]
+    #[must_use]
+    pub fn without_scope(mut self) -> Self {
+        self.pod_selector = self.pod_selector.without_scope();
         self
     }
 
@@ -257,7 +264,7 @@ impl Spec {
         selectors.chain([&self.pod_selector]).flat_map(Selector::keys)
     }
 
-    fn check(&self) -> Result<(), String> {
+    pub(crate) fn check(&self) -> Result<(), String> {
         match serde_json::to_vec(self).is_ok_and(|json| json.len() <= SPEC_LIMIT) {
             true => Ok(()),
             false => Err(too_large()),

@@ -104,6 +104,11 @@ impl World {
 
     /// Judges a connection; one to the client's own address is always allowed
     pub fn judge(&self, attempt: Attempt) -> PolicyVerdict {
+        self.judge_with_names(attempt, &[])
+    }
+
+    /// Like [`Self::judge`], for a client that has got the address of the server for these domain names
+    pub fn judge_with_names(&self, attempt: Attempt, names: &[&str]) -> PolicyVerdict {
         let end = |direction, own: Ipv4Addr, peer| {
             let workload = self.workloads.get(&own);
             let ruling = workload.filter(|_| own != peer);
@@ -113,7 +118,13 @@ impl World {
                     .name_of(own)
                     .map_or_else(|| own.to_string(), str::to_owned),
                 ruling: ruling.map_or(Ruling::Open, |it| {
-                    self.ruling(it, self.isolating(it, direction), (direction, peer), attempt)
+                    self.ruling(
+                        it,
+                        self.isolating(it, direction),
+                        (direction, peer),
+                        attempt,
+                        names,
+                    )
                 }),
             }
         };
@@ -150,7 +161,7 @@ impl World {
                 let find = || self.isolating(server, Direction::Ingress).collect();
                 let policies = isolating.entry(attempt.to).or_insert_with(find).iter().copied();
                 !self
-                    .ruling(server, policies, (Direction::Ingress, attempt.from), attempt)
+                    .ruling(server, policies, (Direction::Ingress, attempt.from), attempt, &[])
                     .allows()
             })
         }
@@ -162,13 +173,17 @@ impl World {
         isolating: impl Iterator<Item = (&'a PolicyName, &'a Arc<Policy>)>,
         (direction, peer): (Direction, Ipv4Addr),
         attempt: Attempt,
+        names: &[&str],
     ) -> Ruling {
         let mut policies = Vec::new();
         for (name, policy) in isolating {
             if own.labels.is_none() {
                 return Ruling::Unlabeled;
             }
-            let is_peer = |it: &Peer| self.is_peer(it, (own.origin, &name.namespace), peer);
+            let is_peer = |it: &Peer| match it.domain().filter(|_domain| direction == Direction::Egress) {
+                Some(domain) => names.iter().any(|name| domain.matches(name)),
+                None => self.is_peer(it, (own.origin, &name.namespace), peer),
+            };
             let allows = |rule: &Rule<'_>| {
                 (rule.peers.is_empty() || rule.peers.iter().any(&is_peer))
                     && (rule.ports.is_empty() || rule.ports.iter().any(|it| self.is_port(it, attempt)))

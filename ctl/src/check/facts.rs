@@ -159,7 +159,9 @@ impl Facts {
             vpn: vpn::find(fastdp_addresses(&connections)),
             connections,
             containers,
-            policy_gaps: list(responding, &routes::POLICY_GAPS),
+            policy_gaps: [&routes::POLICY_GAPS, &routes::POLICY_BYPASSES]
+                .map(|route| list(responding, route))
+                .concat(),
             ipv6: responding.and_then(Daemon::ipv6),
             broadcast_rate: responding.and_then(broadcast_rate),
             macs: list(responding, &routes::MACS),

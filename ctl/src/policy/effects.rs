@@ -59,14 +59,17 @@ pub(super) fn tell_selected(request: &PoliciesRequest, after: &[ListedPolicy]) {
 
 /// Warns of the containers that policies protect less than it seems, and of a network that anybody can join
 pub(super) fn warn_of_gaps(daemon: &Daemon) {
-    let gaps = daemon
-        .list_if_known(&routes::POLICY_GAPS)
-        .unwrap_or_else(|error| {
+    let list = |route| {
+        daemon.list_if_known(route).unwrap_or_else(|error| {
             print::warning(&format!(
                 "cannot tell whether containers escape their policies: {error}; see weavectl check"
             ));
             Vec::new()
-        });
+        })
+    };
+    let gaps = [&routes::POLICY_GAPS, &routes::POLICY_BYPASSES]
+        .map(list)
+        .concat();
     for gap in gaps.iter().take(NAMED) {
         print::warning(&format!(
             "{} on {}: {}",

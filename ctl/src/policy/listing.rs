@@ -1,17 +1,45 @@
 //! `policy list`, whose YAML and JSON `policy apply` reads again.
 
+use std::collections::BTreeMap;
+
 use anyhow::Result;
 use api::ListedPolicy;
-use policy::file;
+use policy::{DOMAINS_ANNOTATION, Spec, file};
+use serde::Serialize;
 
 use crate::print::{self, Format};
 use crate::text;
 
-pub(super) fn print(policies: &[ListedPolicy], format: Format) -> Result<()> {
+/// A policy with its domains in the form in which users write them
+#[derive(Debug, Serialize)]
+struct AsWritten {
+    #[serde(flatten)]
+    listed: ListedPolicy,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    annotations: BTreeMap<&'static str, String>,
+}
+
+impl AsWritten {
+    fn new(listed: &ListedPolicy) -> Self {
+        let mut listed = listed.clone();
+        let mut annotations = BTreeMap::new();
+        if let Some((spec, domains)) = Spec::parse(&listed.spec)
+            .ok()
+            .and_then(|spec| spec.split_domains())
+        {
+            listed.spec = spec.without_scope().to_json();
+            annotations.insert(DOMAINS_ANNOTATION, domains);
+        }
+        Self { listed, annotations }
+    }
+}
+
+pub(super) fn print(listed: &[ListedPolicy], format: Format) -> Result<()> {
+    let policies = Vec::from_iter(listed.iter().map(AsWritten::new));
     let indented = match format {
-        Format::Text | Format::Wide => return print::answer(&policies, format, |all| text::Policies(all)),
+        Format::Text | Format::Wide => return print::answer(&listed, format, |all| text::Policies(all)),
         Format::Yaml => print::yaml(&policies)?,
-        Format::Json => as_yaml_too(&serde_json::to_string_pretty(policies)?) + "\n",
+        Format::Json => as_yaml_too(&serde_json::to_string_pretty(&policies)?) + "\n",
     };
     if indented.len() <= file::LIMIT {
         return print::text(&indented);

@@ -46,6 +46,11 @@ impl Display for Policies<'_> {
             });
             table.column(["SCOPE"].into_iter().chain(scopes).map(str::to_owned));
         }
+        let domains = Vec::from_iter(self.0.iter().map(domains));
+        if domains.iter().any(Option::is_some) {
+            let cells = domains.into_iter().map(Option::unwrap_or_default);
+            table.column(["DOMAINS".to_owned()].into_iter().chain(cells));
+        }
         write!(f, "{table}")?;
         let mut faults = self
             .0
@@ -57,10 +62,22 @@ impl Display for Policies<'_> {
     }
 }
 
-/// Returns true for a policy of `policy apply --whole-container`
+/// Returns true for a policy of `policy apply --whole-container`, or with domains
 fn covers_whole_container(listed: &ListedPolicy) -> bool {
-    listed.origin == PolicyOrigin::Network
-        && policy::Spec::parse(&listed.spec).is_ok_and(|spec| spec.covers_whole_container())
+    policy::Spec::parse(&listed.spec).is_ok_and(|spec| match listed.origin {
+        PolicyOrigin::Network => spec.covers_whole_container(),
+        PolicyOrigin::Kubernetes => spec.has_domains(),
+    })
+}
+
+/// Returns the list in a policy's annotation for domains
+fn domains(listed: &ListedPolicy) -> Option<String> {
+    let (_rest, domains) = policy::Spec::parse(&listed.spec).ok()?.split_domains()?;
+    Some(if domains.is_empty() {
+        "(none)".to_owned()
+    } else {
+        domains
+    })
 }
 
 /// Prints the verdict, and the reason of each end

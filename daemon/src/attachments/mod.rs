@@ -372,7 +372,7 @@ impl Attachments {
         let leaves_open = |failure: &Failure| {
             // A kernel without nftables runs containers beside networks all the same; the status reports it.
             let lacks_fences = matches!(failure.item, Item::Fences(_)) && failure.cause != Cause::Unsupported;
-            lacks_fences || matches!(failure.item, Item::Policies(_) | Item::Routing(_))
+            lacks_fences || failure.item.enforces_policies() || matches!(failure.item, Item::Routing(_))
         };
         let Some(failure) = failures.into_iter().find(leaves_open) else {
             return Ok(());

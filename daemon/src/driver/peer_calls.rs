@@ -4,6 +4,7 @@
 //! those of the crate `diagnosis`.
 
 use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
 
 use api::{ApiError, ErrorKind};
 use model::{ContainerId, PeerName};
@@ -27,6 +28,10 @@ pub(crate) enum Call {
     AwaitLabels { host: PeerName, version: u64 },
     /// List the latest frames with a forged source: list of [`api::PolicyEvent`]
     Forgeries,
+    /// List the addresses that a container has got for a name, or the names for an address: [`policy::Resolved`]
+    Lookups { client: Ipv4Addr, server: String },
+    /// List your containers that could get around their domain rules: list of [`api::PolicyGap`]
+    Bypasses,
     /// List your containers with the labels of these keys, and their connections
     Inventory { keys: BTreeSet<String> },
     /// Tell the version that your unconfirmed change of a policy has replaced, or null

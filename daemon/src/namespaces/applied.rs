@@ -1,10 +1,11 @@
 //! The items that one namespace has got, and the step from them to the wanted ones.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
 use api::{CodedProblem, RepairKind};
-use dns_server::{InsideServer, InsideServers};
+use dns_server::{InsideServer, InsideServers, NamePolicies};
 use endpoints::wanted::Item;
 use link::NetlinkError;
 use link::transient::is_transient;
@@ -27,6 +28,15 @@ pub(crate) enum Depth {
     Changes,
     /// The others are read, and repaired
     Verify,
+}
+
+/// All that the servers inside containers need
+#[derive(Debug)]
+pub(crate) struct NameServers {
+    pub(crate) inside: InsideServers,
+    pub(crate) policies: Arc<dyn NamePolicies>,
+    /// False with `--no-dns`, which leaves only the filters of policies
+    pub(crate) has_zone: bool,
 }
 
 /// The wanted state of a namespace
@@ -54,7 +64,7 @@ struct Entry {
     state: State,
     /// This run or an earlier one may have written it, or an item that it replaces
     may_exist: bool,
-    /// The sockets of [`Item::NameServers`] or [`Item::NetworkNames`]
+    /// The sockets of [`Item::NameServers`], [`Item::NetworkNames`] or [`Item::NameFilter`]
     servers: Vec<InsideServer>,
 }
 
@@ -63,6 +73,8 @@ enum State {
     /// The kernel may have anything in its place
     Unknown,
     Written(Fingerprint),
+    /// The item that it replaces was written with this result
+    Outdated(Box<Item>, Fingerprint),
     Failed(Box<Failure>),
 }
 
@@ -89,7 +101,7 @@ pub(crate) enum Cause {
 
 impl Wanted {
     fn drops(&self, item: &Item) -> bool {
-        let is_kept = self.keeps_policies && matches!(item, Item::Policies(_));
+        let is_kept = self.keeps_policies && item.enforces_policies();
         !is_kept && !self.items.iter().any(|wanted| wanted.replaces(item))
     }
 }
@@ -152,7 +164,7 @@ impl Applied {
         &mut self,
         wanted: Wanted,
         depth: Depth,
-        servers: Option<&InsideServers>,
+        servers: Option<&NameServers>,
         repairs: &Repairs,
     ) {
         self.remove_unwanted(&wanted, depth).await;
@@ -208,10 +220,15 @@ impl Applied {
             .entries
             .extract_if(.., |entry| item.replaces(&entry.item))
             .last();
+        let may_exist = replaced.as_ref().is_some_and(|entry| entry.may_exist);
+        let state = match replaced.map(|entry| (entry.item, entry.state)) {
+            Some((earlier, State::Written(fingerprint))) => State::Outdated(Box::new(earlier), fingerprint),
+            Some(_) | None => State::Unknown,
+        };
         self.entries.push(Entry {
             item,
-            state: State::Unknown,
-            may_exist: replaced.is_some_and(|entry| entry.may_exist),
+            state,
+            may_exist,
             servers: Vec::new(),
         });
         self.entries.len() - 1
@@ -224,7 +241,7 @@ impl Entry {
         &mut self,
         site: &Site,
         depth: Depth,
-        servers: Option<&InsideServers>,
+        servers: Option<&NameServers>,
     ) -> anyhow::Result<bool> {
         let is_damaged = match self.state {
             State::Written(_) if depth == Depth::Changes || !self.item.is_repaired() => return Ok(false),
@@ -236,25 +253,46 @@ impl Entry {
                 }
                 true
             }
+            State::Outdated(ref earlier, written) => match site.update(&self.item, earlier, written).await {
+                Some(fingerprint) => {
+                    self.state = State::Written(Some(fingerprint));
+                    return Ok(false);
+                }
+                None => false,
+            },
             State::Failed(_) if self.pauses(depth) => return Ok(false),
             State::Failed(_) | State::Unknown => false,
         };
-        if let Item::NameServers(wanted) = &self.item {
-            for server in wanted.iter().skip(self.servers.len()) {
-                let servers = servers.context("the DNS server does not run")?;
-                self.servers.push(servers.start(&site.open()?, *server).await?);
-            }
-        }
-        if let Item::NetworkNames(path) = &self.item
-            && self.servers.is_empty()
-        {
-            let servers = servers.context("the DNS server does not run")?;
-            self.servers
-                .push(servers.start_before_docker(site.open()?, path).await?);
-        }
+        self.start_servers(site, servers).await?;
         self.state = State::Written(site.write(&self.item, &self.redirections()).await?);
         self.may_exist = true;
         Ok(is_damaged)
+    }
+
+    /// Starts the servers of the item that do not run yet
+    async fn start_servers(&mut self, site: &Site, servers: Option<&NameServers>) -> anyhow::Result<()> {
+        let servers = || servers.context("the DNS server does not run");
+        if let Item::NameServers(wanted) = &self.item {
+            for server in wanted.iter().skip(self.servers.len()) {
+                self.servers
+                    .push(servers()?.inside.start(&site.open()?, *server).await?);
+            }
+        } else if !self.servers.is_empty() {
+            // Any other item has one server.
+        } else if let Item::NetworkNames(path) = &self.item {
+            self.servers
+                .push(servers()?.inside.start_before_docker(site.open()?, path).await?);
+        } else if let Item::NameFilter(filter) = &self.item {
+            let NameServers {
+                inside,
+                policies,
+                has_zone,
+            } = servers()?;
+            let netns = site.open()?;
+            let started = inside.start_filter(&netns, filter.clone(), Arc::clone(policies), *has_zone);
+            self.servers.push(started.await?);
+        }
+        Ok(())
     }
 
     fn redirections(&self) -> Vec<Redirection> {
@@ -300,9 +338,7 @@ impl Failure {
         match self.cause {
             Cause::Unsupported | Cause::Refused => true,
             // The container may run on where weaved cannot follow it, and is then open.
-            Cause::Gone | Cause::Passing => {
-                matches!(self.item, Item::Policies(_)) && self.last >= self.first + RETRY
-            }
+            Cause::Gone | Cause::Passing => self.item.enforces_policies() && self.last >= self.first + RETRY,
         }
     }
 }

@@ -33,7 +33,7 @@ const PRESENT: Fingerprint = Some(0);
 const LEASE: u32 = 5;
 
 impl Site {
-    /// Writes an item; `redirections` lead to the sockets of [`Item::NameServers`]
+    /// Writes an item; `redirections` lead to the sockets of its servers
     pub(crate) async fn write(&self, item: &Item, redirections: &[Redirection]) -> Result<Fingerprint> {
         match item {
             Item::Address(device, address) => {
@@ -65,12 +65,19 @@ impl Site {
             }
             // Its server holds its table, which nobody else can change.
             Item::NetworkNames(_) => {}
-            Item::Fences(_) | Item::Policies(_) | Item::NameServers(_) | Item::Replies(_) => {
-                let write = |item: &Item, tables: GuestTables| {
+            Item::Fences(_)
+            | Item::Policies(_)
+            | Item::NameServers(_)
+            | Item::NameFilter(_)
+            | Item::Replies(_) => {
+                let first = redirections.first().copied();
+                let write = move |item: &Item, tables: GuestTables| {
                     tables.write()?;
                     let fingerprint = tables.fingerprint()?;
                     if let Item::Policies(rules) = item {
                         orient_connections(rules)?;
+                    } else if let Item::NameFilter(_) = item {
+                        redirect::forget_other_queries(first)?;
                     }
                     Ok(fingerprint)
                 };
@@ -78,6 +85,21 @@ impl Site {
             }
         }
         Ok(PRESENT)
+    }
+
+    /// Writes only the new addresses of domains; returns none if the item differs otherwise, or the kernel has changed
+    pub(super) async fn update(&self, item: &Item, earlier: &Item, written: Fingerprint) -> Fingerprint {
+        let (Item::Policies(_), Some(_)) = (item, written) else {
+            return None;
+        };
+        let earlier = earlier.clone();
+        let update = move |_item: &Item, wanted: GuestTables| {
+            let before = tables(&earlier, &[]);
+            // The new fingerprint must not cover up a change by somebody else.
+            let is_updated = before.fingerprint()? == written && wanted.write_elements(&before)?;
+            Ok(if is_updated { wanted.fingerprint()? } else { None })
+        };
+        self.with_tables(item, &[], update).await.ok()?
     }
 
     /// Reads an item that [is repaired](Item::is_repaired)
@@ -113,7 +135,11 @@ impl Site {
                 let port = self.links().await?.link(&device.name).await?;
                 Ok(PRESENT.filter(|_present| port.is_none_or(|port| !port.up)))
             }
-            Item::Fences(_) | Item::Policies(_) | Item::NameServers(_) | Item::Replies(_) => {
+            Item::Fences(_)
+            | Item::Policies(_)
+            | Item::NameServers(_)
+            | Item::NameFilter(_)
+            | Item::Replies(_) => {
                 self.with_tables(item, redirections, |_item, tables| Ok(tables.fingerprint()?))
                     .await
             }
@@ -147,6 +173,16 @@ impl Site {
             }
             // These do no harm, and end with their device; only a new attachment brings a muted port up.
             Item::Ipv6Multicast(_) | Item::OwnArpOnly(_) | Item::Muted(_) => {}
+            Item::NameFilter(_) => {
+                let remove = |_item: &Item, tables: GuestTables| {
+                    if tables.exist() {
+                        tables.remove()?;
+                        redirect::forget_other_queries(None)?;
+                    }
+                    Ok(())
+                };
+                self.with_tables(item, &[], remove).await?;
+            }
             Item::Fences(_)
             | Item::Policies(_)
             | Item::NameServers(_)
@@ -210,7 +246,7 @@ impl Site {
         &self,
         item: &Item,
         redirections: &[Redirection],
-        job: fn(&Item, GuestTables) -> Result<T>,
+        job: impl FnOnce(&Item, GuestTables) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let item = item.clone();
         let redirections = redirections.to_vec();
@@ -224,6 +260,7 @@ fn tables(item: &Item, redirections: &[Redirection]) -> GuestTables {
         Item::Fences(wanted) => fences::tables(&wanted.fences, wanted.host, wanted.prefix),
         Item::Policies(wanted) => outside::tables(&wanted.rules, &wanted.spared, wanted.audits),
         Item::NameServers(_) => redirect::tables(redirections),
+        Item::NameFilter(_) => redirect::all_queries(redirections.first().copied()),
         Item::NetworkNames(_) => redirect::left_before_docker(),
         Item::Replies(rules) => router::replies::tables(rules),
         Item::Address(..)

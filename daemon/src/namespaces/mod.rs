@@ -21,7 +21,6 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use api::catalog::{self, Code};
-use dns_server::InsideServers;
 use endpoints::floating::Floating;
 use endpoints::wanted::{Item, RouteRules, RouterAddresses, Routing, ServedRoute, View};
 use endpoints::{ClosedNetworks, Record, Records, Widening};
@@ -35,7 +34,7 @@ use service::repairs::Repairs;
 use tokio::sync::{Notify, watch};
 
 use self::applied::{Applied, Wanted};
-pub(crate) use self::applied::{Cause, Depth, Failure, RETRY};
+pub(crate) use self::applied::{Cause, Depth, Failure, NameServers, RETRY};
 pub(crate) use self::items::{Site, kernel_route};
 use self::namespace::Namespace;
 
@@ -75,7 +74,7 @@ struct Inner {
     sources: Sources,
     links: Links,
     repairs: Repairs,
-    name_servers: OnceLock<InsideServers>,
+    name_servers: OnceLock<NameServers>,
     state: Mutex<State>,
     /// A request has left work for the reconciler's task
     has_work: Notify,
@@ -141,7 +140,7 @@ impl Namespaces {
         view.networks = sources.networks.borrow().clone();
         view.host_mac = Some(sources.mac);
         view.floating = self.floating();
-        view.serves_dns = self.0.name_servers.get().is_some();
+        view.serves_dns = self.0.name_servers.get().is_some_and(|servers| servers.has_zone);
         let state = self.state();
         view.rulebook.clone_from(&state.rulebook);
         view.exposed.clone_from(&state.exposed);
@@ -162,9 +161,7 @@ impl Namespaces {
             let mut items = view.container(&interfaces);
             // A route may be new, since the default subnet changes only at a start.
             items.retain(|item| matches!(item, Item::OwnArpOnly(_)));
-            if interfaces.iter().any(|record| record.pod.is_none()) {
-                items.extend(Item::tables());
-            }
+            items.extend(tables_of(interfaces.iter().all(|record| record.pod.is_some())));
             // On a kernel without locks, a weaved that was killed has left its rules.
             if let Some(sandbox) = interfaces.iter().find_map(|record| record.docker_sandbox.clone()) {
                 items.push(Item::NetworkNames(sandbox));
@@ -223,8 +220,8 @@ impl Namespaces {
         self.state().routes = facts;
     }
 
-    /// Enables [`Item::NameServers`]; call it before any task runs
-    pub(crate) fn set_name_servers(&self, servers: InsideServers) {
+    /// Enables the items that have a server; call it before any task runs
+    pub(crate) fn set_name_servers(&self, servers: NameServers) {
         self.0.name_servers.get_or_init(|| servers);
     }
 
@@ -273,6 +270,13 @@ impl Namespaces {
     /// Waits until a request has left work for [`Self::converge_containers`]; cancel-safe
     pub(crate) async fn has_work(&self) {
         self.0.has_work.notified().await;
+    }
+
+    /// Returns true if the last attempt to write rules of policies into a namespace has failed
+    pub(crate) fn lacks_policies(&self, id: NetnsId) -> bool {
+        let state = self.state();
+        let mut failures = state.failures.get(&id).into_iter().flatten();
+        failures.any(|failure| failure.item.enforces_policies())
     }
 
     pub(crate) fn has_failures(&self) -> bool {
@@ -445,18 +449,29 @@ impl Namespaces {
 
 /// Removes all rules from the containers of a host that leaves the network
 pub(crate) async fn clear(records: Vec<Record>) {
-    let containers = records.into_iter().filter(|record| record.pod.is_none());
-    for site in containers
-        .filter_map(|record| Namespace::at(record.netns?))
-        .map(Site::Container)
-    {
-        let items = Item::tables().into_iter().chain(Item::of_routes());
-        for item in items.chain([Item::NetworkNames(PathBuf::new())]) {
+    for record in records {
+        let Some(site) = record.netns.and_then(Namespace::at).map(Site::Container) else {
+            continue;
+        };
+        let mut items = tables_of(record.pod.is_some());
+        if record.pod.is_none() {
+            items.extend(Item::of_routes());
+            items.push(Item::NetworkNames(PathBuf::new()));
+        }
+        for item in items {
             if let Err(error) = site.remove(&item).await {
                 log::debug!("cannot remove {item} from a container: {error:#}");
             }
         }
     }
+}
+
+/// Returns the items of a container or a pod that outlast weaved as tables
+fn tables_of(is_pod: bool) -> Vec<Item> {
+    let others = Item::tables()
+        .into_iter()
+        .filter(|item| !is_pod && !item.enforces_policies());
+    others.chain(Item::of_policies()).collect()
 }
 
 fn by_namespace(records: &Records) -> BTreeMap<NetnsId, Vec<&Record>> {

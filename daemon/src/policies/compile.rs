@@ -1,6 +1,6 @@
 //! From the interfaces of this host and the reports of the others to its rules and its own report.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -8,9 +8,10 @@ use api::PolicyMode;
 use model::PeerName;
 use policy::{
     Circumstances, Cluster, Compiler, Details, Endpoint, FullReport, HostReport, Ipv6Compiler, Ipv6World,
-    Plan, Roster, Rulebook, World,
+    Plan, Resolved, Roster, Rulebook, World,
 };
 
+use super::domains::{self, DomainClients};
 use super::interfaces::Interface;
 use super::unconfirmed::STAND_INS;
 use super::{Inner, lock};
@@ -44,6 +45,7 @@ pub(super) struct Compilers {
     claims: HostReport,
     endpoints: Vec<Endpoint>,
     plan: Option<Arc<Plan>>,
+    resolved: BTreeMap<String, Arc<Resolved>>,
 }
 
 #[derive(Debug)]
@@ -55,6 +57,7 @@ pub(super) struct Compiled {
     /// The report, without what only the writes tell; none if nothing but sets of addresses has changed
     pub(super) report: Option<FullReport>,
     pub(super) lacks_stand_ins: bool,
+    pub(super) domain_clients: DomainClients,
 }
 
 impl Compilers {
@@ -66,6 +69,7 @@ impl Compilers {
             claims: HostReport::default(),
             endpoints: Vec::new(),
             plan: None,
+            resolved: BTreeMap::new(),
         }
     }
 
@@ -113,6 +117,12 @@ impl Compilers {
             rulebook.second_macs = inputs.interfaces.iter().filter_map(second_mac).collect();
         }
 
+        let domain_clients = self.allow_domains(
+            inputs,
+            rulebook.as_mut().unwrap_or(&mut Rulebook::default()),
+            inner,
+        );
+
         let last_plan = std::mem::replace(
             &mut self.plan,
             rulebook.as_ref().map(|rulebook| Arc::clone(&rulebook.plan)),
@@ -130,11 +140,22 @@ impl Compilers {
             ipv6,
             rulebook: rulebook.map(Arc::new),
             report,
+            domain_clients,
             lacks_stand_ins: circumstances
                 .outdated
                 .values()
                 .any(|others| others.len() >= STAND_INS),
         }
+    }
+
+    fn allow_domains(&mut self, inputs: &Inputs, rulebook: &mut Rulebook, inner: &Inner) -> DomainClients {
+        // Other rounds do not enter containers, so their result must not have newer addresses.
+        if inputs.reason == Reason::Anything {
+            self.resolved =
+                lock(&inner.domains.lookups).follow(&inputs.interfaces, rulebook, &inner.parts.store);
+        }
+        self.ipv4.allow_resolved(rulebook, &self.resolved);
+        domains::clients(&inputs.interfaces, rulebook, &self.resolved)
     }
 
     fn set_interfaces(&mut self, interfaces: &[Interface], cluster: &Cluster) {

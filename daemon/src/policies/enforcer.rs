@@ -113,6 +113,7 @@ impl Policies {
             self.remove_leftovers(),
             self.take_notices(noticed),
             self.confirm(),
+            self.sweep_lookups(),
             self.summarize_denials()
         );
     }
@@ -270,6 +271,7 @@ impl Enforcer {
             self.vacancies = Vacancies::default();
             self.interfaces = Arc::default();
             lock(&inner.cluster).objects.forget_roster();
+            lock(&inner.domains.lookups).follow(&[], &Rulebook::default(), &parts.store);
             self.apply(None).await;
             self.applied = None;
             self.enter_containers(None).await;
@@ -280,6 +282,7 @@ impl Enforcer {
         let (mut compilers, compiled) = self.compile(gossip, reason).await;
         let rulebook = compiled.rulebook;
         next.lacks_stand_ins = compiled.lacks_stand_ins;
+        next.domain_clients = compiled.domain_clients;
         next.ipv6 = compiled.ipv6;
         next.world = compiled.world;
         next.plan = rulebook.as_ref().map(|rulebook| Arc::clone(&rulebook.plan));

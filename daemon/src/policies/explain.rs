@@ -12,6 +12,7 @@ use ipnetwork::IpNetwork;
 use model::PeerName;
 use policy::{Direction, OpenWay, Opening};
 
+use super::domains::DomainClients;
 use super::{InForce, Policies};
 use crate::driver::control_task::unix_ms;
 use crate::driver::peer_calls::Call;
@@ -24,7 +25,7 @@ const FORGERIES: usize = 64;
 
 /// Number of hosts that are asked for the sender of a foreign address, and the time for their answers
 const ASKED: usize = 64;
-const TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Policies {
     /// Returns the latest frames of this host's containers with a source that they must not use
@@ -37,9 +38,14 @@ impl Policies {
 
     /// Returns the verdict on a connection, with what the policies alone do not tell
     pub(crate) async fn explain(&self, opening: Opening) -> Result<PolicyExplanation, ApiError> {
-        let in_force = self.in_force();
+        let mut in_force = self.in_force();
         let directory = self.0.parts.control.directory().await?;
+        let of_lookups = match opening {
+            Opening::Ipv4(attempt) => self.add_lookups(&mut in_force, attempt).await,
+            Opening::Ipv6(_) => None,
+        };
         let mut explanation = in_force.explain_either(opening, &directory);
+        explanation.notes.extend(of_lookups);
         let attempt = explanation.verdict.attempt;
         let names = [
             &explanation.verdict.egress.name,
@@ -102,6 +108,7 @@ impl InForce {
         let plain = self.judge(opening);
         let of_twins = Self {
             world: ipv6.map(|ipv6| Arc::clone(&ipv6.world)).unwrap_or_default(),
+            domain_clients: DomainClients::new(),
             ..self.clone()
         };
         let mut explanation = of_twins.explain(plain.attempt, directory);
@@ -159,7 +166,7 @@ impl InForce {
         let Some((server_host, (host, from))) =
             self.host_of(attempt.to).zip(self.exposed_host_with(attempt.from))
         else {
-            return self.world.judge(attempt);
+            return self.judge(Opening::Ipv4(attempt));
         };
         if from != attempt.from {
             let nickname = directory.peer(host).nickname;
@@ -197,12 +204,11 @@ impl InForce {
             attempt: Attempt { from, to, ..attempt },
             allowed: false,
             egress: self
-                .world
-                .judge(Attempt {
+                .judge(Opening::Ipv4(Attempt {
                     from,
                     to: outer_to,
                     ..attempt
-                })
+                }))
                 .egress,
             ingress: self
                 .world
@@ -216,7 +222,7 @@ impl InForce {
     }
 
     /// Returns the reasons for which packets may fare otherwise than a verdict says
-    fn limits(&self, verdict: &PolicyVerdict, directory: &Directory) -> Vec<String> {
+    pub(super) fn limits(&self, verdict: &PolicyVerdict, directory: &Directory) -> Vec<String> {
         let Attempt { from, to, .. } = verdict.attempt;
         let mut notes = Vec::new();
         let forbidding = [(from, &verdict.egress), (to, &verdict.ingress)].into_iter();
@@ -299,7 +305,8 @@ impl InForce {
             .name_servers
             .contains(&SocketAddrV4::new(attempt.to, attempt.port));
         let client = self.world.workloads.get(&attempt.from)?;
-        (is_name_server && self.world.covers_whole(client, Direction::Egress))
+        let is_filtered = self.world.domain_rules(attempt.from).is_some();
+        (is_name_server && !is_filtered && self.world.covers_whole(client, Direction::Egress))
             .then_some("a policy for whole containers lets them reach the DNS server of weaved")
     }
 }

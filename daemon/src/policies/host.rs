@@ -1,10 +1,12 @@
 //! The addresses of this host that policies and other hosts need to know.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
+use std::sync::Arc;
 
 use api::{PolicyMode, ipv4_addresses};
 use link::{LinkKind, LinkState};
 use model::IfName;
+use netfilter::container_side::ContainerSide;
 use policy::Details;
 use tokio::sync::watch;
 
@@ -19,6 +21,7 @@ pub(crate) struct HostParts {
     /// The device with the exposed addresses
     pub(crate) device: IfName,
     pub(crate) dns_listeners: watch::Receiver<Vec<SocketAddr>>,
+    pub(crate) side: watch::Receiver<Arc<ContainerSide>>,
 }
 
 impl Policies {
@@ -32,6 +35,7 @@ impl Policies {
         let mut details = Details::default();
         details.audits = self.0.parts.mode == PolicyMode::Audit;
         details.ipv6_prefix = *self.0.parts.ipv6_prefix.borrow();
+        details.knows_domains = true;
         details.passes_multicast = self.0.parts.passes_multicast;
         let (Some(host), Ok(devices)) = (self.0.host.get(), self.0.parts.links.devices().await) else {
             return details;

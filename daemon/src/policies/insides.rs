@@ -54,6 +54,15 @@ struct Found {
     denied: BTreeSet<Opening>,
 }
 
+/// The interfaces of a container outside this network
+#[derive(Debug, Default)]
+pub(super) struct OtherInterfaces {
+    /// Their names, each with an address
+    pub(super) names: BTreeMap<String, String>,
+    ipv4: BTreeSet<Ipv4Addr>,
+    ipv6: BTreeSet<Ipv6Addr>,
+}
+
 impl Insides {
     /// Looks at the containers whose policies have changed
     pub(super) async fn update(&mut self, interfaces: &[Interface], rulebook: Option<&Rulebook>) {
@@ -135,6 +144,30 @@ impl Insides {
     }
 }
 
+impl OtherInterfaces {
+    /// Reads them in the calling thread's namespace; `own` are those on this network
+    pub(super) fn read(own: &[IfName]) -> anyhow::Result<Self> {
+        let mut others = Self::default();
+        for found in getifaddrs()? {
+            let is_other = !found.flags.contains(InterfaceFlags::IFF_LOOPBACK)
+                && !own.iter().any(|own| own.as_str() == found.interface_name);
+            let Some(address) = found.address.filter(|_address| is_other) else {
+                continue;
+            };
+            others.ipv4.extend(address.as_sockaddr_in().map(|it| it.ip()));
+            let ipv6 = address.as_sockaddr_in6().map(|it| it.ip());
+            others.ipv6.extend(ipv6);
+            let ipv6 = ipv6
+                .filter(|it| !it.is_unicast_link_local())
+                .map(|it| it.to_string());
+            if let Some(text) = address.as_sockaddr_in().map(|it| it.ip().to_string()).or(ipv6) {
+                others.names.entry(found.interface_name).or_insert(text);
+            }
+        }
+        Ok(others)
+    }
+}
+
 impl Isolation {
     fn new(namespace: &Namespace, device: &str, rulebook: Option<&Rulebook>) -> Self {
         let rules = rulebook.and_then(|rulebook| rulebook.outside.get(device));
@@ -155,37 +188,20 @@ impl Isolation {
 
     /// Reads the state in the calling thread's namespace
     fn look(&self) -> anyhow::Result<Found> {
-        let mut interfaces = BTreeMap::new();
-        let mut local = BTreeSet::new();
-        let mut local_ipv6 = BTreeSet::new();
-        for found in getifaddrs()? {
-            let is_other = !found.flags.contains(InterfaceFlags::IFF_LOOPBACK)
-                && !self.own.iter().any(|own| own.as_str() == found.interface_name);
-            let Some(address) = found.address.filter(|_address| is_other) else {
-                continue;
-            };
-            local.extend(address.as_sockaddr_in().map(|it| it.ip()));
-            let ipv6 = address.as_sockaddr_in6().map(|it| it.ip());
-            local_ipv6.extend(ipv6);
-            let ipv6 = ipv6
-                .filter(|it| !it.is_unicast_link_local())
-                .map(|it| it.to_string());
-            if let Some(text) = address.as_sockaddr_in().map(|it| it.ip().to_string()).or(ipv6) {
-                interfaces.entry(found.interface_name).or_insert(text);
-            }
-        }
-        let interfaces = interfaces
+        let others = OtherInterfaces::read(&self.own)?;
+        let interfaces = others
+            .names
             .iter()
             .map(|(name, address)| format!("{name} ({address})"));
         let mut found = Found {
             interfaces: interfaces.collect(),
-            addresses: local,
+            addresses: others.ipv4,
             ..Found::default()
         };
         if let Some(rules) = &self.rules {
             found.denied = outside::denials(rules)?
                 .into_iter()
-                .map(|it| self.on_network(it, &found.addresses, &local_ipv6))
+                .map(|it| self.on_network(it, &found.addresses, &others.ipv6))
                 .collect();
         }
         Ok(found)

@@ -39,6 +39,12 @@ impl Interface {
         matches!(self.claim.identity, Identity::Pod { .. })
     }
 
+    /// Returns true for itself, and for another interface in the same namespace
+    pub(super) fn has_container_of(&self, other: &Self) -> bool {
+        let both = self.namespace.as_ref().zip(other.namespace.as_ref());
+        self.device == other.device || both.is_some_and(|(own, other)| own.id == other.id)
+    }
+
     /// Returns true if a value of `--policy-exempt` names its container
     pub(super) fn is_among(&self, patterns: &[String]) -> bool {
         let name = self.claim.identity.name();

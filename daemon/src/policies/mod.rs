@@ -4,12 +4,14 @@
 //!  weave-kube ─► cluster ──┐                ┌─► nftables, Open vSwitch ─► denials
 //!  gossip ─────► snapshot ─┼─► enforcer ────┼─► the report of this host, for the others
 //!                          │                ├─► the insides of containers, and their old connections
-//!  endpoints ──► claims ───┘                └─► InForce, which requests wait for and read
+//!  endpoints ──► claims ───┤                │
+//!  lookups ────► domains ──┘                └─► InForce, which requests wait for and read
 //! ```
 
 mod cluster;
 mod compile;
 mod denials;
+mod domains;
 mod enforcer;
 mod events;
 mod explain;
@@ -33,7 +35,7 @@ use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
-use api::{ApiError, ErrorKind, PolicyMode, PolicyStatus, PolicyVerdict};
+use api::{ApiError, Attempt, ErrorKind, PolicyMode, PolicyStatus, PolicyVerdict};
 use control::PublishedLabels;
 use dataplane::Datapath;
 use link::Links;
@@ -48,6 +50,7 @@ use tokio::sync::{Notify, watch};
 
 use self::cluster::ClusterState;
 use self::denials::Denials;
+use self::domains::{DomainClients, Domains};
 use self::events::Events;
 use self::failure::Fault;
 pub(crate) use self::host::HostParts;
@@ -70,6 +73,7 @@ struct Inner {
     cluster: Mutex<ClusterState>,
     host: OnceLock<HostParts>,
     denials: Mutex<Denials>,
+    domains: Domains,
     events: Mutex<Events>,
     unconfirmed: watch::Sender<Unconfirmed>,
     /// The rules in the kernel are those of policies that were lost with the state
@@ -125,18 +129,30 @@ struct InForce {
     lacks_stand_ins: bool,
     /// The address on this network for each address that an isolated container of this host has elsewhere
     aliases: BTreeMap<Ipv4Addr, Ipv4Addr>,
+    domain_clients: DomainClients,
 }
 
 impl InForce {
     fn judge(&self, opening: Opening) -> PolicyVerdict {
         match (opening, &self.ipv6) {
-            (Opening::Ipv4(attempt), _) => self.world.judge(attempt),
+            (Opening::Ipv4(attempt), _) => {
+                self.judge_by_names(attempt, &self.names_of(attempt.from, attempt.to))
+            }
             (Opening::Ipv6(attempt), Some(ipv6)) => ipv6.judge(attempt),
             // No policy applies, so any prefix gives the verdict.
             (Opening::Ipv6(attempt), None) => {
                 Ipv6World::of(&World::default(), Ipv6Prefix::drawn_from(0)).judge(attempt)
             }
         }
+    }
+
+    /// Judges a connection whose client has got the address of its server for these names
+    fn judge_by_names(&self, attempt: Attempt, names: &[&str]) -> PolicyVerdict {
+        let mut verdict = self.world.judge_with_names(attempt, names);
+        if let Some(name) = names.first() {
+            (*name).clone_into(&mut verdict.ingress.name);
+        }
+        verdict
     }
 
     fn guards(&self) -> impl Iterator<Item = (&String, &Arc<Guard>)> {
@@ -164,6 +180,7 @@ impl InForce {
 #[derive(Debug)]
 pub(crate) struct Stored {
     cluster: ClusterState,
+    domains: Domains,
     pub(crate) records: Vec<Record>,
     unconfirmed: Unconfirmed,
     is_lost: bool,
@@ -176,6 +193,7 @@ impl Stored {
             .map(|entry| entry.map(|(_key, record)| record));
         Ok(Self {
             cluster: ClusterState::read(store)?,
+            domains: Domains::read(store)?,
             records: records.collect::<Result<_, _>>()?,
             unconfirmed: store.value(Slot::UNCONFIRMED)?.unwrap_or_default(),
             is_lost: false,
@@ -215,6 +233,7 @@ impl Policies {
             cluster: Mutex::new(stored.cluster),
             host: OnceLock::new(),
             denials: Mutex::default(),
+            domains: stored.domains,
             events: Mutex::default(),
             unconfirmed: watch::Sender::new(stored.unconfirmed),
             starts_lost: stored.is_lost,

@@ -32,13 +32,16 @@ pub(crate) struct Inventory {
     is_partial: bool,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 struct Connection {
     /// The container has its address on this network, whichever interface it takes
     client: IpAddr,
     server: SocketAddr,
     /// Its direction for the container, if it takes another interface
     outside: Option<Direction>,
+    /// The domain names for which the client has got the address of the server
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    names: Vec<String>,
 }
 
 impl Policies {
@@ -51,6 +54,7 @@ impl Policies {
             ..Inventory::default()
         };
         let deadline = tokio::time::Instant::now() + READING;
+        let in_force = self.in_force();
         let mut connections = BTreeSet::new();
         for record in records.iter().filter(|record| record.pod.is_none()) {
             // A workload behind the interface has its own sockets.
@@ -82,7 +86,12 @@ impl Policies {
                     socket.local.set_ip(first);
                 }
                 let (client, server) = socket.ends();
+                let names = match (client.ip(), server.ip()) {
+                    (IpAddr::V4(client), IpAddr::V4(server)) => in_force.names_of(client, server),
+                    (_, _) => Vec::new(),
+                };
                 Some(Connection {
+                    names: names.into_iter().map(str::to_owned).collect(),
                     client: client.ip(),
                     server,
                     outside,
@@ -198,7 +207,11 @@ impl Connection {
     /// Returns the verdict if it forbids the connection
     fn refusal(&self, policies: &InForce) -> Option<PolicyVerdict> {
         let world = &policies.world;
-        let verdict = policies.judge(Opening::new(self.client, self.server, PortProtocol::Tcp as u8)?);
+        let names = Vec::from_iter(self.names.iter().map(String::as_str));
+        let verdict = match Opening::new(self.client, self.server, PortProtocol::Tcp as u8)? {
+            Opening::Ipv4(attempt) => policies.judge_by_names(attempt, &names),
+            opening @ Opening::Ipv6(_) => policies.judge(opening),
+        };
         let is_judged = self.outside.is_none_or(|direction| {
             let own = if direction == Direction::Ingress {
                 verdict.attempt.to

@@ -12,6 +12,7 @@ use futures_util::{StreamExt as _, stream};
 use model::PeerName;
 use policy::{Direction, Opening, Subject};
 
+use super::domains::NO_DOMAINS;
 use super::{InForce, Policies};
 use crate::driver::control_task::durable;
 use crate::driver::peer_calls::{self, AwaitedRecord, Call};
@@ -138,7 +139,8 @@ impl Policies {
             durable(written).await?;
         }
         // The hosts have sent their reports before their answers, and the next request may count their containers.
-        self.round().await;
+        let too_old = self.round().await.hosts_without_domains();
+        faults.extend(too_old.into_iter().map(|peer| (peer, NO_DOMAINS.to_owned())));
         let warning = |(peer, fault)| format!("{}: {fault}", directory.peer(peer).nickname);
         Ok(PoliciesChanged {
             outcomes,

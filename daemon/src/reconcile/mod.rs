@@ -203,12 +203,15 @@ impl Reconciler {
             let with_new_rules = ports_in(new_rules);
             let with_new_devices = ports_in(new_devices);
             let records = self.namespaces.sources().records.borrow().clone();
+            let view = self.namespaces.view();
             for record in records.iter() {
                 let Some(location) = &record.location else {
                     continue;
                 };
                 // The sockets of a name server would keep an ended container's namespace, and so its interface.
-                let has_server = record.docker_sandbox.is_some() || record.dns_server.is_some();
+                let has_server = record.docker_sandbox.is_some()
+                    || record.dns_server.is_some()
+                    || view.filters_names(record);
                 let has_ended =
                     has_server && with_new_devices.contains(&location.host_index) && !is_running(record);
                 if has_ended || with_new_rules.contains(&location.host_index) {

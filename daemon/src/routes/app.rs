@@ -2,6 +2,7 @@
 
 mod advertised_routes;
 mod cluster_addresses;
+mod explanations;
 mod interface;
 mod lost_exposures;
 mod networks;

@@ -209,10 +209,8 @@ fn router(app: App) -> Router {
         DUAL_STACK_DENIALS => |app, ()| Ok(app.reporter.policies.denials()),
         POLICY_EVENTS => |app, ()| Ok(app.reporter.policies.events()),
         POLICY_GAPS => |app, ()| app.reporter.policies.gaps().await,
-        EXPLAIN_POLICIES => |app, request| {
-            let opening = app.tracer.opening(request).await?;
-            app.reporter.policies.explain(opening).await
-        },
+        POLICY_BYPASSES => |app, ()| app.reporter.policies.bypasses().await,
+        EXPLAIN_POLICIES => |app, request| app.explain_policies(request).await,
         PREVIEW_POLICIES => |app, request| app.reporter.policies.preview(request).await,
 
         NAMES => |app, ()| app.names().await,

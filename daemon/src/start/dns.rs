@@ -20,6 +20,7 @@ use crate::addresses::dns_addresses::ListenAddresses;
 /// The DNS server, ready to serve
 pub(super) struct Dns {
     pub(super) server: Server,
+    pub(super) is_enabled: bool,
     clients: Clients,
     listen_addresses: ListenAddresses,
     /// Address given by the user
@@ -27,7 +28,7 @@ pub(super) struct Dns {
 }
 
 impl Dns {
-    /// Binds the first addresses; returns none if DNS is disabled
+    /// Binds the first addresses; with `--no-dns` there are none, and only the filters of policies get queries
     pub(super) fn bind(
         options: &WeavedOptions,
         standing: &Standing,
@@ -36,10 +37,7 @@ impl Dns {
         endpoints: LocalEndpoints,
         zones: watch::Receiver<Zone>,
         rng: &mut StdRng,
-    ) -> Result<Option<Self>, BindError> {
-        if options.dns.no_dns {
-            return Ok(None);
-        }
+    ) -> Result<Self, BindError> {
         let clients = Clients::new(
             options.datapath.clone(),
             pool.map(|pool| pool.range),
@@ -62,7 +60,8 @@ impl Dns {
         let fixed = dns_addresses(&options.dns);
         let is_required = |address| fixed.contains(&address) && !standing.has_served(address);
         let server = Server::bind(settings, zones, addresses, is_required, StdRng::from_rng(rng))?;
-        Ok(Some(Self {
+        Ok(Self {
+            is_enabled: !options.dns.no_dns,
             server,
             clients,
             listen_addresses: containers.listen_addresses.clone(),
@@ -70,21 +69,25 @@ impl Dns {
                 .dns
                 .dns_listen_address
                 .map(|DnsAddress(address)| address.ip()),
-        }))
+        })
     }
 
     /// Returns the status of the server
-    pub(super) fn view(&self) -> View {
-        self.server.view()
+    pub(super) fn view(&self) -> Option<View> {
+        self.is_enabled.then(|| self.server.view())
     }
 
     /// Returns the address given by the user, if any
-    pub(super) const fn given_address(&self) -> Option<IpAddr> {
-        self.given
+    pub(super) fn given_address(&self) -> Option<IpAddr> {
+        self.given.filter(|_given| self.is_enabled)
     }
 
     /// Starts the server, and the tasks that follow the addresses of this host
     pub(super) fn spawn(self, tasks: &TaskTracker, links: &Links, stop: &CancellationToken) {
+        if !self.is_enabled {
+            tasks.spawn(self.server.serve(stop.clone()));
+            return;
+        }
         let (clients, host, serve) = (
             self.clients.clone(),
             links.clone(),

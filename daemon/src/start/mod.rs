@@ -51,7 +51,7 @@ use crate::driver::connections::Connections;
 use crate::driver::control_client::ControlClient;
 use crate::driver::control_task::{Control, INPUT_QUEUE, Queues, REQUEST_QUEUE};
 use crate::dual_stack::{self, DualStack};
-use crate::namespaces::{Namespaces, Sources};
+use crate::namespaces::{NameServers, Namespaces, Sources};
 use crate::pods::Pods;
 use crate::policies::{self, Policies};
 use crate::process::shutdown::Shutdown;
@@ -195,6 +195,7 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
     policies.set_host(policies::HostParts {
         device: containers.host_leg.device().clone(),
         dns_listeners: containers.dns_listeners.clone(),
+        side: containers.side.subscribe(),
     });
     let packet_filter = containers.packet_filter(options, &datapath).await;
     let (zone, zones) = watch::channel(Zone::new(options.dns.dns_domain.clone()));
@@ -212,11 +213,11 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
         zones,
         &mut rng,
     )?;
-    if let Some(dns) = &mut dns {
-        containers
-            .namespaces
-            .set_name_servers(dns.server.take_inside_servers(shutdown.token()));
-    }
+    containers.namespaces.set_name_servers(NameServers {
+        inside: dns.server.take_inside_servers(shutdown.token()),
+        policies: policies.for_names(),
+        has_zone: dns.is_enabled,
+    });
     let no_metrics = resources.listeners.no_metrics.take();
     containers
         .repairs
@@ -267,7 +268,7 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
         control: client.clone(),
         endpoints: endpoints.clone(),
         host_leg: containers.host_leg.clone(),
-        dns: dns.as_ref().map(Dns::view),
+        dns: dns.view(),
         listen_addresses: containers.listen_addresses.clone(),
         dns_domain: options.dns.dns_domain.clone(),
         port_guard: containers.port_guard.clone(),

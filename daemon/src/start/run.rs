@@ -48,7 +48,7 @@ pub(crate) struct Daemon {
     pub(super) tap: IfName,
     pub(super) containers: Containers,
     pub(super) packet_filter: FilterReconciler,
-    pub(super) dns: Option<Dns>,
+    pub(super) dns: Dns,
     pub(super) inputs: mpsc::Sender<Input>,
     /// Queries of other hosts
     pub(super) queries: mpsc::Receiver<(QueryId, Vec<u8>)>,
@@ -188,9 +188,7 @@ impl Daemon {
         );
         tasks.spawn(stop.clone().run_until_cancelled_owned(sizes));
         tasks.spawn(reconciler.run(stop.clone()));
-        if let Some(dns) = self.dns {
-            dns.spawn(&tasks.0, &self.links, stop);
-        }
+        self.dns.spawn(&tasks.0, &self.links, stop);
         tasks.spawn(underlay_watch::watch_links(
             self.links,
             self.own_devices,
@@ -235,7 +233,7 @@ impl Daemon {
             packet_sizer: self.app.reporter.packet_sizer.clone(),
             tap: self.tap.clone(),
             range: self.containers.range,
-            dns_address: self.dns.as_ref().and_then(Dns::given_address),
+            dns_address: self.dns.given_address(),
             repairs: self.containers.repairs.clone(),
         }
     }

@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 use link::LinkChanges;
 
 use super::docker_resolver::Sandbox;
+use super::filter::Filter;
 
 /// Maximum age of the known addresses when an unknown client sends a query, because a change may have been missed
 const MAX_AGE: Duration = Duration::from_secs(1);
@@ -49,6 +50,8 @@ pub(super) enum Forwarding {
     Never,
     /// Docker's resolver in the container, to which the client has sent its query
     ToDocker(Arc<Sandbox>),
+    /// Only for the names that the policies of the container list
+    Filtered(Arc<Filter>),
 }
 
 /// The sender of a query

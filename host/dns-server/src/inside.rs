@@ -1,5 +1,5 @@
-//! Servers inside containers: in front of Docker's resolver, and for a name server that a container cannot reach, as
-//! without a route to this host, or at a former address of Docker's bridge.
+//! Servers inside containers: in front of Docker's resolver, as the filter of policies, and for a name server that a
+//! container cannot reach, as without a route to this host, or at a former address of Docker's bridge.
 
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use anyhow::{Context as _, Result};
-use endpoints::wanted::NameServer;
+use endpoints::wanted::{NameFilter, NameServer};
 use link::Netns;
 use netfilter::redirect::{self, Redirection};
 use tokio::net::{TcpListener, UdpSocket};
@@ -15,6 +15,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::clients::{Asker, Client, Forwarding};
 use super::docker_resolver::{DOCKER, OWN_SOURCE, Sandbox};
+use super::filter::{Filter, NamePolicies};
 use super::listeners::socket;
 use super::responder::Task;
 use super::{tcp, udp};
@@ -49,12 +50,25 @@ impl InsideServers {
             docker::create::INTERNAL_DNS => Forwarding::Never,
             _other => Forwarding::AsDocker,
         };
-        let closed = self.task().closed.child_token();
-        Ok(InsideServer {
-            redirection: self.serve(sockets, wanted.client, forwarding, &closed),
-            sandbox: None,
-            _running: closed.drop_guard(),
-        })
+        Ok(self.serve_until_dropped(sockets, wanted.client, forwarding))
+    }
+
+    /// Starts the server for [`redirect::all_queries`]; `has_zone` lets it answer for the names of the network
+    pub async fn start_filter(
+        &self,
+        netns: &Netns,
+        container: NameFilter,
+        policies: Arc<dyn NamePolicies>,
+        has_zone: bool,
+    ) -> Result<InsideServer> {
+        let sockets = netns.run(|| Sockets::open(DOCKER, Ipv4Addr::LOCALHOST)).await??;
+        let client = container.client;
+        let filter = Filter {
+            container,
+            policies,
+            has_zone,
+        };
+        Ok(self.serve_until_dropped(sockets, client, Forwarding::Filtered(Arc::new(filter))))
     }
 
     /// Starts a server in front of Docker's resolver, with rules that last as long as it does
@@ -100,6 +114,20 @@ impl InsideServers {
             sandbox: Some(sandbox),
             _running: running,
         })
+    }
+
+    fn serve_until_dropped(
+        &self,
+        sockets: Sockets,
+        client: Ipv4Addr,
+        forwarding: Forwarding,
+    ) -> InsideServer {
+        let closed = self.task().closed.child_token();
+        InsideServer {
+            redirection: self.serve(sockets, client, forwarding, &closed),
+            sandbox: None,
+            _running: closed.drop_guard(),
+        }
     }
 
     fn serve(

@@ -11,6 +11,7 @@ mod compat;
 mod datagrams;
 mod docker_resolver;
 mod docker_servers;
+mod filter;
 mod forward;
 mod framing;
 mod inside;
@@ -38,6 +39,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 pub use self::clients::Clients;
+pub use self::filter::{NamePolicies, Treatment};
 pub use self::inside::{InsideServer, InsideServers};
 pub use self::listeners::BindError;
 use self::listeners::Listeners;

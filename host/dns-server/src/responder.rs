@@ -9,6 +9,7 @@ use arc_swap::ArcSwap;
 use dns::docker_resolver::{Verdict, queried_name, verdict};
 use dns::{Answer, Authority, Forward, Transport, Zone};
 use endpoints::Records;
+use endpoints::wanted::NameFilter;
 use ipnetwork::Ipv4Network;
 use link::Links;
 use nix::sys::resource::{Resource, getrlimit};
@@ -22,6 +23,7 @@ use tokio_util::task::TaskTracker;
 use super::clients::{Asker, Client, Clients, Forwarding, account};
 use super::docker_resolver::{Reports, Sandbox};
 use super::docker_servers::DockerServers;
+use super::filter::Filter;
 use super::forward::{self, History};
 use super::shares::{Share, Shares};
 use super::subnets::Subnets;
@@ -188,6 +190,8 @@ pub(super) enum Pending {
     Subnets(Asker, Ipv4Addr),
     /// Docker's resolver has a say; the bytes are this server's own response, in case Docker lacks the name
     Docker(Arc<Sandbox>, Option<Vec<u8>>),
+    /// The policies of the container have a say
+    Filter(Arc<Filter>),
 }
 
 impl Responder {
@@ -242,6 +246,12 @@ impl Responder {
         if let Forwarding::ToDocker(sandbox) = &from.forwarding {
             return self.handle_before_docker(sandbox, query, transport, rng);
         }
+        if let Forwarding::Filtered(filter) = &from.forwarding {
+            return match self.forwarded.take(account(from.address), Instant::now()) {
+                Some(share) => Outcome::Pending(Pending::Filter(Arc::clone(filter)), share),
+                None => self.failure(query).map_or(Outcome::Drop, Outcome::Reply),
+            };
+        }
         match self.answer((query, transport), from, None, rng) {
             Answer::Reply(reply) => Outcome::Reply(reply),
             Answer::Forward => self.forward(query, from, transport, rng),
@@ -276,15 +286,14 @@ impl Responder {
     ) -> Option<Vec<u8>> {
         match pending {
             Pending::Forward(forward) => {
-                let begun = Instant::now();
-                let response = tokio::select! {
-                    () = share.revoked() => None,
-                    response = forward::resolve(*forward, transport, &self.history) => response,
-                };
-                if response.is_some() {
-                    self.counters.forwards.0.observe(begun.elapsed().as_secs_f64());
-                }
-                response.or_else(|| self.failure(query))
+                let response = share.unless_revoked(self.resolve(*forward, transport)).await;
+                response.flatten().or_else(|| self.failure(query))
+            }
+            Pending::Filter(filter) => {
+                let response = share
+                    .unless_revoked(filter.reply(self, query, transport, rng))
+                    .await;
+                response.flatten().or_else(|| self.failure(query))
             }
             Pending::Subnets(from, container) => {
                 let found = async {
@@ -293,19 +302,62 @@ impl Responder {
                         None => Vec::new(),
                     }
                 };
-                let subnets = tokio::select! {
-                    () = share.revoked() => Vec::new(),
-                    subnets = found => subnets,
-                };
+                let subnets = share.unless_revoked(found).await.unwrap_or_default();
                 self.respond_in(&from, &subnets, query, transport, rng)
             }
             Pending::Docker(sandbox, own) => {
-                let response = tokio::select! {
-                    () = share.revoked() => None,
-                    response = self.finish_with_docker(&sandbox, own, query, transport, rng) => response,
-                };
-                response.or_else(|| self.failure(query))
+                let response = self.finish_with_docker(&sandbox, own, query, transport, rng);
+                let response = share.unless_revoked(response).await;
+                response.flatten().or_else(|| self.failure(query))
             }
+        }
+    }
+
+    /// Returns the response of these upstream servers
+    pub(super) async fn ask(
+        &self,
+        query: &[u8],
+        servers: Vec<SocketAddr>,
+        transport: Transport,
+        rng: &mut StdRng,
+    ) -> Option<Vec<u8>> {
+        let forward = self.upstream_query(query, servers, transport, rng)?;
+        Counters::count(&self.counters.forwarded);
+        self.resolve(forward, transport).await
+    }
+
+    async fn resolve(&self, forward: Forward, transport: Transport) -> Option<Vec<u8>> {
+        let begun = Instant::now();
+        let response = forward::resolve(forward, transport, &self.history).await?;
+        self.counters.forwards.0.observe(begun.elapsed().as_secs_f64());
+        Some(response)
+    }
+
+    /// Returns the answer of the zone to a container with a filter; `is_relative` appends the domain to the name
+    pub(super) fn answer_inside(
+        &self,
+        container: &NameFilter,
+        is_relative: bool,
+        query: &[u8],
+        transport: Transport,
+        rng: &mut StdRng,
+    ) -> Answer {
+        let subnets = self
+            .subnets
+            .as_ref()
+            .and_then(|subnets| match &container.sandbox {
+                Some(path) => Some(subnets.of_sandbox(path)),
+                None => subnets.known(container.client),
+            });
+        let subnets = subnets.unwrap_or_default();
+        let zone = self.zone.borrow();
+        match is_relative {
+            true => self
+                .authority
+                .answer_after_docker(query, transport, &subnets, &zone, rng),
+            false => self
+                .authority
+                .answer_container(query, transport, Some(&subnets), &zone, rng),
         }
     }
 
@@ -380,9 +432,8 @@ impl Responder {
         let verdict_of = |response: &Option<Vec<u8>>| response.as_deref().map_or(Verdict::Failure, verdict);
         let mut response = sandbox.ask(query, transport).await;
         if verdict_of(&response) == Verdict::Failure && reports.needs_proxy(sandbox).await {
-            let forward = self.upstream_query(query, &Forwarding::AsDocker, transport, rng)?;
-            Counters::count(&self.counters.forwarded);
-            response = forward::resolve(forward, transport, &self.history).await;
+            let servers = self.servers_for(&Forwarding::AsDocker);
+            response = self.ask(query, servers, transport, rng).await;
         }
         // The container has no search domain of weaved, by which it would find a name with dots.
         if !is_local && matches!(verdict_of(&response), Verdict::Nothing | Verdict::Failure) {
@@ -452,7 +503,7 @@ impl Responder {
         if matches!(from.forwarding, Forwarding::Never) {
             return dns::refused(query).map_or(Outcome::Drop, Outcome::Reply);
         }
-        let forward = self.upstream_query(query, &from.forwarding, transport, rng);
+        let forward = self.upstream_query(query, self.servers_for(&from.forwarding), transport, rng);
         let share = || self.forwarded.take(account(from.address), Instant::now());
         match forward.and_then(|forward| Some((forward, share()?))) {
             Some((forward, share)) => {
@@ -463,23 +514,28 @@ impl Responder {
         }
     }
 
-    /// Returns the forwarding of a query to the upstream servers of a client
-    fn upstream_query(
-        &self,
-        query: &[u8],
-        forwarding: &Forwarding,
-        transport: Transport,
-        rng: &mut StdRng,
-    ) -> Option<Forward> {
+    /// Returns the upstream servers of a client
+    pub(super) fn servers_for(&self, forwarding: &Forwarding) -> Vec<SocketAddr> {
         let now = Instant::now();
         let own = self.listening.load();
         let of_docker = self
             .docker_servers
             .as_ref()
             .filter(|_servers| matches!(forwarding, Forwarding::AsDocker));
-        let mut servers = of_docker
+        of_docker
             .and_then(|servers| servers.current(&own, now))
-            .unwrap_or_else(|| self.servers.current(&own, now));
+            .unwrap_or_else(|| self.servers.current(&own, now))
+    }
+
+    /// Returns the forwarding of a query to upstream servers
+    fn upstream_query(
+        &self,
+        query: &[u8],
+        mut servers: Vec<SocketAddr>,
+        transport: Transport,
+        rng: &mut StdRng,
+    ) -> Option<Forward> {
+        let now = Instant::now();
         let silent = self.history.lock().rank(&mut servers, now);
         if let Some(copy) = silent.and_then(|server| Forward::new(query, &[server], false, rng, now)) {
             // It outlasts the query, and ends by its own time limit.

@@ -146,6 +146,11 @@ impl Share {
         self.revoked.cancelled().await;
     }
 
+    /// Returns the result of some work; none if the unit is revoked first
+    pub(super) async fn unless_revoked<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        self.revoked.run_until_cancelled(work).await
+    }
+
     /// Marks the unit as the most recently used one of its client
     pub(super) fn mark_used(&self) {
         let mut table = self.table.lock().unwrap_or_else(PoisonError::into_inner);

@@ -2,13 +2,14 @@
 //!
 //! A socket on port 53 would keep the container from running a name server of its own.
 
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr};
 
 use api::PortProtocol;
 use ipnetwork::{IpNetwork, Ipv4Network};
+use netlink::netfilter::{Entries, tracked_connections};
 
 pub use crate::compat::dns;
-use crate::tables::rule::{ACCEPT, End, Ip, Statement, to_port};
+use crate::tables::rule::{ACCEPT, DROP, End, Ip, PROTOCOL, Statement, to_port};
 use crate::tables::{self, Chain, ChainKind, GuestTable, GuestTables, HeldTable, Hook, Table, TableError};
 
 /// Usual priority of destination NAT
@@ -21,6 +22,9 @@ const RAW: i32 = -300;
 /// Priority after source NAT
 const AFTER_NAT: i32 = 200;
 const BEFORE_DOCKER: &str = "weave-names";
+const ALL_QUERIES: &str = "weave-domains";
+/// The type of ICMP's "destination unreachable"
+const UNREACHABLE: u8 = 3;
 const LOOPBACK: IpNetwork =
     IpNetwork::V4(Ipv4Network::new_checked(Ipv4Addr::new(127, 0, 0, 0), 8).expect("a valid length"));
 
@@ -92,6 +96,54 @@ pub fn before_docker(to: Redirection, exempt: Ipv4Addr) -> Result<HeldTable, Tab
 /// Returns the table that [`before_docker`] leaves on a kernel without locks, for its removal
 pub fn left_before_docker() -> GuestTables {
     GuestTables(vec![(GuestTable::for_version(Ip::V4, BEFORE_DOCKER), None)])
+}
+
+/// Returns the table that sends the queries for any server to 127.0.0.1, or without a redirection one to remove
+///
+/// It outlasts weaved, so that lookups fail meanwhile. Docker's resolver also listens on high ports of its address,
+/// so all ports of [`Redirection::server`] are redirected.
+pub fn all_queries(to: Option<Redirection>) -> GuestTables {
+    let table = to.map(|to| {
+        let mut queries = Vec::new();
+        for (protocol, port) in [(PortProtocol::Udp, to.udp), (PortProtocol::Tcp, to.tcp)] {
+            let redirect = Statement::Redirect((Ipv4Addr::LOCALHOST, port).into());
+            queries.push(vec![to_port(protocol, DOMAIN_PORT), redirect.clone()]);
+            queries.push(vec![
+                Ip::V4.destination().is(&to.server.into()),
+                PROTOCOL.is(&(protocol as u8)),
+                redirect,
+            ]);
+        }
+        // After "port unreachable", glibc gives up at once. Without it, a lookup outlasts a restart of weaved.
+        let is_error = vec![
+            Ip::V4.source().is_inside(LOOPBACK),
+            Ip::V4.icmp_type().is(&UNREACHABLE),
+        ];
+        let silence = [is_error, Ip::V4.quotes_datagram_to(to.udp), vec![DROP]].concat();
+        let mut table = Table::default().with_chain(ChainKind::Filter, Hook::Output, RAW, [silence]);
+        let queries = Chain::base(ChainKind::Nat, Hook::Output, DSTNAT - 2, queries);
+        table.chains.insert("queries".to_owned(), queries);
+        table
+    });
+    GuestTables(vec![(GuestTable::for_version(Ip::V4, ALL_QUERIES), table)])
+}
+
+/// Ends the translations of queries that [`all_queries`] would not make with this redirection, or without one
+///
+/// A client that keeps its socket would otherwise stay with its former server. It blocks, and acts in the calling
+/// thread's network namespace.
+pub fn forget_other_queries(to: Option<Redirection>) -> std::io::Result<()> {
+    // A request walks through the entries of all namespaces.
+    if tracked_connections() == 0 {
+        return Ok(());
+    }
+    let is_stale = |meant: SocketAddr, real: SocketAddr| {
+        let is_redirected = meant.port() == DOMAIN_PORT || to.is_some_and(|to| meant.ip() == to.server);
+        let is_current =
+            |to: Redirection| real.ip() == Ipv4Addr::LOCALHOST && [to.udp, to.tcp].contains(&real.port());
+        is_redirected && !to.is_some_and(is_current)
+    };
+    Entries::Ipv4.forget_by_servers(is_stale).map(drop)
 }
 
 fn chain(Redirection { server, udp, tcp }: Redirection) -> (String, Chain) {

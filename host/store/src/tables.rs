@@ -98,6 +98,8 @@ impl Slot {
     pub const CLUSTER_CURRENT: Self = Self("cluster-current");
     /// Changes of policies and of containers that other hosts have not confirmed
     pub const UNCONFIRMED: Self = Self("unconfirmed");
+    /// Map of `u64`: for each address that a container has got for a domain, the time of the last answer
+    pub const RESOLVED: Self = Self("resolved");
     /// Map: the labels that administrators have given to containers, by the runtime and id of each
     pub const LABELS: Self = Self("labels");
     /// `bool`: the labels of release 0.3.0 are migrated

@@ -75,14 +75,11 @@ impl Follower<'_> {
         loop {
             match events.next().await {
                 Some((kind, Ok(change))) => {
-                    if let Change::Set(
-                        key,
-                        Some(ClusterObject::Policy {
-                            fault: Some(fault), ..
-                        }),
-                    ) = &change
-                    {
-                        self.report(key, fault);
+                    if let Change::Set(key, Some(ClusterObject::Policy { spec, fault })) = &change {
+                        fault.iter().for_each(|fault| self.report(key, fault));
+                        if policy::Policy::new(spec).spec.has_domains() {
+                            self.agent.needs_cluster_dns.notify_one();
+                        }
                     }
                     let mut mirror = self.mirror.lock().await;
                     mirror.apply(kind, change);

@@ -10,7 +10,7 @@ use k8s_openapi::api::core::v1::{Namespace, Pod};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use kube::api::{ApiResource, DynamicObject, Object, ObjectMeta};
 use kube::runtime::watcher::{self, Event, watcher};
-use kube::{Api, Resource};
+use kube::{Api, Resource, ResourceExt as _};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
@@ -125,7 +125,10 @@ fn key(kind: Kind, meta: &ObjectMeta) -> String {
 }
 
 fn policy(object: DynamicObject) -> Option<ClusterObject> {
-    let policy = policy::Policy::new(&object.data["spec"]);
+    let mut policy = policy::Policy::new(&object.data["spec"]);
+    if let Some(domains) = object.annotations().get(policy::DOMAINS_ANNOTATION) {
+        policy = policy.with_domains(domains);
+    }
     Some(ClusterObject::Policy {
         spec: policy.spec.to_json(),
         fault: policy.fault,

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use hickory_proto::op::{Message, ResponseCode};
-use hickory_proto::rr::{DNSClass, RecordType};
+use hickory_proto::rr::RecordType;
 
 use super::query::{Parsed, Question};
 
@@ -56,13 +56,10 @@ pub fn queried_name(query: &[u8]) -> Option<String> {
 
 /// Returns a query for the IPv4 addresses of the same name, since an empty reply does not show who has made it
 pub fn address_query(query: &[u8]) -> Option<Vec<u8>> {
-    const RECURSION_DESIRED: u16 = 0x0100;
     let Parsed::Question(question) = Question::read(query) else {
         return None;
     };
-    let header = [question.id, RECURSION_DESIRED, 1, 0, 0, 0].map(u16::to_be_bytes);
-    let kind = [u16::from(RecordType::A), u16::from(DNSClass::IN)].map(u16::to_be_bytes);
-    Some([header.as_flattened(), &question.name, kind.as_flattened()].concat())
+    Some(question.bare_query(RecordType::A))
 }
 
 /// Returns the meaning of a reply of Docker's resolver

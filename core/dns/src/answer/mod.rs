@@ -16,6 +16,7 @@
 
 mod docker_names;
 pub mod docker_resolver;
+pub mod filtered;
 mod order;
 mod query;
 mod reply;

@@ -1,7 +1,7 @@
 //! Parser of DNS queries.
 
 use hickory_proto::op::{Header, Message, Query, ResponseCode};
-use hickory_proto::rr::{DNSClass, RecordType};
+use hickory_proto::rr::{DNSClass, Name, RecordType};
 use hickory_proto::serialize::binary::{BinDecodable as _, BinDecoder};
 
 /// Bytes before the question
@@ -63,20 +63,13 @@ impl Question {
             return Parsed::Unanswerable(ResponseCode::FormErr);
         };
         let mut name = Vec::with_capacity(query.name.len().saturating_add(1));
-        let mut key = String::with_capacity(query.name.len());
         for label in query.name.iter() {
             // The parser accepts labels of at most 63 bytes.
             name.push(label.len() as u8);
             name.extend_from_slice(label);
-            if !key.is_empty() {
-                key.push('.');
-            }
-            key.extend(label.iter().map(|byte| match byte {
-                b'.' | b'?' | 0x80.. => '?',
-                byte => char::from(byte.to_ascii_lowercase()),
-            }));
         }
         name.push(0);
+        let key = key_of(&query.name);
         Parsed::Question(Self {
             id: message.metadata.id,
             recursion_desired: message.metadata.recursion_desired,
@@ -94,6 +87,16 @@ impl Question {
         })
     }
 
+    /// Returns a new query for its name; nothing else of the client is in it, not even the case of the letters
+    pub(super) fn bare_query(&self, kind: RecordType) -> Vec<u8> {
+        const RECURSION_DESIRED: u16 = 0x0100;
+        let header = [self.id, RECURSION_DESIRED, 1, 0, 0, 0].map(u16::to_be_bytes);
+        let kind = [u16::from(kind), u16::from(DNSClass::IN)].map(u16::to_be_bytes);
+        // The length of a label is below the first letter.
+        let name = self.name.to_ascii_lowercase();
+        [header.as_flattened(), &name, kind.as_flattened()].concat()
+    }
+
     /// Returns the same question about a name in the domain
     pub(super) fn relative(self) -> Self {
         Self {
@@ -101,6 +104,21 @@ impl Question {
             ..self
         }
     }
+}
+
+/// Returns a name in the form of [`Question::key`]
+pub(super) fn key_of(name: &Name) -> String {
+    let mut key = String::with_capacity(name.len());
+    for label in name.iter() {
+        if !key.is_empty() {
+            key.push('.');
+        }
+        key.extend(label.iter().map(|byte| match byte {
+            b'.' | b'?' | 0x80.. => '?',
+            byte => char::from(byte.to_ascii_lowercase()),
+        }));
+    }
+    key
 }
 
 /// Returns true if a message has an OPT record, also if its content, or the rest of the message, is malformed

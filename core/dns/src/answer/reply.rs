@@ -20,7 +20,7 @@ const UDP_BYTES: usize = 512;
 const UDP_MAX_BYTES: usize = 4096;
 
 /// Advertised payload size; a query never needs more
-const OUR_PAYLOAD: u16 = 1232;
+pub(super) const OUR_PAYLOAD: u16 = 1232;
 
 /// Section of a message
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,11 +45,6 @@ pub(super) struct Reply<'a> {
 
 impl<'a> Reply<'a> {
     pub(super) fn new(question: &'a Question, transport: Transport, ttl: u32) -> Self {
-        let whole = match (transport, question.edns) {
-            (Transport::Udp, None) => UDP_BYTES,
-            (Transport::Udp, Some(edns)) => usize::from(edns.payload).clamp(UDP_BYTES, UDP_MAX_BYTES),
-            (Transport::Tcp, _) => usize::from(u16::MAX),
-        };
         let mut bytes = Vec::with_capacity(UDP_BYTES);
         bytes.resize(HEADER_BYTES, 0);
         bytes.extend_from_slice(&question.name);
@@ -59,7 +54,7 @@ impl<'a> Reply<'a> {
             question,
             ttl,
             authoritative: true,
-            limit: whole.saturating_sub(question.edns.map_or(0, |_| OPT_BYTES)),
+            limit: size_limit(question, transport).saturating_sub(question.edns.map_or(0, |_| OPT_BYTES)),
             truncated: false,
             answers: 0,
             authorities: 0,
@@ -199,6 +194,15 @@ impl<'a> Reply<'a> {
             at = usize::from(name[at]).saturating_add(at).saturating_add(1);
         }
         starts[starts.len().saturating_sub(labels)]
+    }
+}
+
+/// Returns the most bytes that the client takes in a reply
+pub(super) fn size_limit(question: &Question, transport: Transport) -> usize {
+    match (transport, question.edns) {
+        (Transport::Udp, None) => UDP_BYTES,
+        (Transport::Udp, Some(edns)) => usize::from(edns.payload).clamp(UDP_BYTES, UDP_MAX_BYTES),
+        (Transport::Tcp, _) => usize::from(u16::MAX),
     }
 }
 

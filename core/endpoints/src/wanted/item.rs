@@ -42,6 +42,8 @@ pub enum Item {
     RouterAddresses(super::RouterAddresses),
     /// The port of a container that has lost its reserved address is down
     Muted(Device),
+    /// The server that gets all lookups of a container whose policies list domains, and the rules that lead to it
+    NameFilter(NameFilter),
 }
 
 /// A device in a namespace
@@ -86,7 +88,36 @@ pub struct NameServer {
     pub client: Ipv4Addr,
 }
 
+/// See [`Item::NameFilter`]
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NameFilter {
+    /// An address of the container on the network
+    pub client: Ipv4Addr,
+    /// The path of the namespace in Docker, if the filter takes the place of Docker's resolver
+    pub sandbox: Option<PathBuf>,
+    /// The name server that weaved would otherwise provide inside the container
+    pub server: Option<Ipv4Addr>,
+    /// The container is a pod, whose own names are those of its cluster
+    pub is_pod: bool,
+}
+
 impl Item {
+    /// Like [`Self::tables`], for the items of policies, which pods can have too
+    pub fn of_policies() -> [Self; 2] {
+        let filter = NameFilter {
+            client: Ipv4Addr::UNSPECIFIED,
+            sandbox: None,
+            server: None,
+            is_pod: false,
+        };
+        [Self::Policies(PolicyRules::default()), Self::NameFilter(filter)]
+    }
+
+    /// Returns true if the container is less isolated without it than its policies say
+    pub const fn enforces_policies(&self) -> bool {
+        matches!(self, Self::Policies(_) | Self::NameFilter(_))
+    }
+
     /// Returns one of each item that is an nftables table, to remove what an earlier run has left
     pub fn tables() -> [Self; 3] {
         [
@@ -112,6 +143,7 @@ impl Item {
             | Self::NameServers(_)
             | Self::Routing(_)
             | Self::NetworkNames(_)
+            | Self::NameFilter(_)
             | Self::Replies(_)
             | Self::RouteTable(_)
             | Self::RouterAddresses(_) => discriminant(self) == discriminant(other),
@@ -134,6 +166,7 @@ impl Item {
             | Self::NameServers(_)
             | Self::Routing(_)
             | Self::NetworkNames(_)
+            | Self::NameFilter(_)
             | Self::Replies(_)
             | Self::RouteTable(_)
             | Self::Muted(_) => Change::Rules,
@@ -154,7 +187,7 @@ impl Item {
             | Self::RouterAddresses(_)
             | Self::Muted(_) => catalog::INTERFACE_SETTING,
             Self::Fences(_) => catalog::NETWORK_RULES,
-            Self::Policies(_) => catalog::POLICY_IN_CONTAINER,
+            Self::Policies(_) | Self::NameFilter(_) => catalog::POLICY_IN_CONTAINER,
             Self::NameServers(_) | Self::NetworkNames(_) => catalog::DNS_IN_CONTAINER,
         }
     }
@@ -174,6 +207,7 @@ impl std::fmt::Display for Item {
             Self::Muted(device) => write!(f, "the muting of {}", device.name),
             Self::Fences(_) => f.write_str("the rules that keep other networks out"),
             Self::Policies(_) => f.write_str("the rules of policies for its other interfaces"),
+            Self::NameFilter(_) => f.write_str("the rules by which policies filter its lookups"),
             Self::NameServers(_) => f.write_str("the rules that lead to its name server"),
             Self::NetworkNames(_) => f.write_str("the rules by which it resolves the names of other hosts"),
         }

@@ -19,7 +19,7 @@ use ipnetwork::IpNetwork;
 use model::{IfName, Ipv6Prefix, Mac};
 use policy::Rulebook;
 
-pub use self::item::{Device, Fences, Item, NameServer, PolicyRules};
+pub use self::item::{Device, Fences, Item, NameFilter, NameServer, PolicyRules};
 pub use self::router::{PublishedPorts, RouteRules, RouterAddresses, ServedRoute};
 pub use self::routing::{ReplyRules, Routing, RoutingRule, RoutingTarget};
 use crate::{ClosedNetworks, Record, Records, Widening};
@@ -94,8 +94,12 @@ impl View {
         }
         items.extend(self.fences(interfaces).map(Item::Fences));
         items.extend(self.policy_rules(interfaces).map(Item::Policies));
-        items.extend(self.name_servers(interfaces).map(Item::NameServers));
-        items.extend(interfaces.iter().find_map(|record| self.network_names(record)));
+        if let Some(filter) = self.name_filter(interfaces) {
+            items.push(Item::NameFilter(filter));
+        } else {
+            items.extend(self.name_servers(interfaces).map(Item::NameServers));
+            items.extend(interfaces.iter().find_map(|record| self.network_names(record)));
+        }
         if let Some(routing) = self.routing(interfaces) {
             items.extend(self.reply_rules(&routing, interfaces).map(Item::Replies));
             items.push(Item::Routing(routing));
@@ -105,8 +109,17 @@ impl View {
 
     /// Returns the item that gives the names of the network to the container of an interface, if that needs one
     pub fn network_names(&self, record: &Record) -> Option<Item> {
+        if let Some(filter) = self.name_filter(&[record]) {
+            return Some(Item::NameFilter(filter));
+        }
         let sandbox = record.docker_sandbox.clone().filter(|_sandbox| self.serves_dns)?;
         Some(Item::NetworkNames(sandbox))
+    }
+
+    /// Returns true if the policies of an interface list domains
+    pub fn filters_names(&self, record: &Record) -> bool {
+        let mut rulebook = self.rulebook.iter();
+        rulebook.any(|rulebook| rulebook.domains.contains_key(record.host_if.as_str()))
     }
 
     /// Returns all items of the host, whose device on the network has this name
@@ -182,7 +195,8 @@ impl View {
 
     fn policy_rules(&self, interfaces: &[&Record]) -> Option<PolicyRules> {
         let rulebook = self.rulebook.as_ref()?;
-        let mut of_container = interfaces.iter().filter(|record| record.pod.is_none());
+        let is_covered = |record: &&&Record| record.pod.is_none() || self.filters_names(record);
+        let mut of_container = interfaces.iter().filter(is_covered);
         // The rulebook lacks an interface that has just been added; the rules of an older one stay meanwhile.
         let rules = of_container.find_map(|record| rulebook.outside.get(record.host_if.as_str()))?;
         Some(PolicyRules {
@@ -193,6 +207,16 @@ impl View {
                 .flat_map(|record| ipv4_addresses(&record.addresses))
                 .collect(),
             audits: rulebook.plan.audits,
+        })
+    }
+
+    fn name_filter(&self, interfaces: &[&Record]) -> Option<NameFilter> {
+        let mut filtered = interfaces.iter().filter(|record| self.filters_names(record));
+        Some(NameFilter {
+            client: filtered.find_map(|record| ipv4_addresses(&record.addresses).first().copied())?,
+            sandbox: interfaces.iter().find_map(|record| record.docker_sandbox.clone()),
+            server: interfaces.iter().find_map(|record| record.dns_server),
+            is_pod: interfaces.iter().any(|record| record.pod.is_some()),
         })
     }
 

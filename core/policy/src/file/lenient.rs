@@ -6,6 +6,7 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
+use crate::domains::DOMAINS_ANNOTATION;
 use crate::spec::Spec;
 
 /// Maximum length of a file in bytes, and number of open brackets, as in that release
@@ -41,7 +42,8 @@ struct Metadata {
 /// Returns the objects of a text as one line of JSON, which still has to be checked; none if the parser refuses it
 pub(super) fn to_json(text: &str) -> Option<String> {
     // This parser would drop the tag of `app: !db`, and so select other containers.
-    if !is_within_limits(text) || may_have_tag(text) {
+    // It would also drop annotations, of which that release knew none.
+    if !is_within_limits(text) || may_have_tag(text) || text.contains(DOMAINS_ANNOTATION) {
         return None;
     }
     let mut objects = Vec::new();

@@ -109,6 +109,10 @@ impl App {
                 to_json(self.reporter.policies.await_labels(host, version).await)
             }
             Ok(Call::Forgeries) => to_json(Ok(self.reporter.policies.forgeries())),
+            Ok(Call::Lookups { client, server }) => {
+                to_json(Ok(self.reporter.policies.lookups_of(client, &server)))
+            }
+            Ok(Call::Bypasses) => to_json(self.reporter.policies.own_bypasses().await),
             Ok(Call::Inventory { keys }) => to_json(Ok(self.reporter.policies.inventory(keys).await)),
             Ok(Call::BaseOfPolicy { policy }) => to_json(Ok(self.reporter.policies.base_of(&policy))),
             Ok(Call::ForgetNetwork { name }) => to_json(self.control.forget_network(name).await),

@@ -88,7 +88,7 @@ impl ContainerSide {
     }
 
     /// Returns true for addresses of containers; the longest matching prefix decides
-    fn is_container(&self, address: IpAddr) -> bool {
+    pub fn is_container(&self, address: IpAddr) -> bool {
         let narrowest = |networks: &BTreeSet<IpNetwork>| {
             let containing = networks.iter().filter(|network| network.contains(address));
             containing.map(IpNetwork::prefix).max()

@@ -10,9 +10,9 @@ use std::sync::Arc;
 use api::PortProtocol;
 use model::IfName;
 use policy::discovery::ROUTER_ADVERTISEMENT;
-use policy::{Direction, Opening, Outside};
+use policy::{Direction, MemberSets, Opening, Outside};
 
-use super::allowing::{View, allowing};
+use super::allowing::{View, add_members, allowing};
 use super::version::Version;
 use crate::tables::rule::{
     ACCEPT, DROP, Field, HOP_LIMIT, ICMPV6_TYPE, INPUT_DEVICE, Ip, OUTPUT_DEVICE, Rule, State, Statement,
@@ -137,6 +137,7 @@ fn add_rules(table: &mut Table, version: &Version, rules: &Outside, verdict: &St
         ("as-client", Direction::Egress, &rules.egress),
     ] {
         let chain = allows.as_ref().map_or_else(Vec::new, |allows| {
+            add_members(table, version, &MemberSets::default(), allows);
             let mut chain = allowing(table, allows, (version, direction, View::Conntrack), &[ACCEPT]);
             chain.extend([vec![Statement::RecordAttempt(ip, denied)], vec![verdict.clone()]]);
             chain

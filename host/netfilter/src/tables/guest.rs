@@ -5,6 +5,7 @@ use netlink::netfilter::NftOwner;
 use netlink::netfilter::nftables::TableFlags;
 use nix::errno::Errno;
 
+use super::change::Change;
 use super::place::{Family, Place};
 use super::rule::Ip;
 use super::{Table, TableError};
@@ -21,6 +22,28 @@ impl GuestTables {
         self.0
             .iter()
             .try_for_each(|(table, content)| table.set(content.as_ref()))
+    }
+
+    /// Changes the elements of sets in the kernel's tables, which are `before`; returns false if anything else differs
+    ///
+    /// A replacement takes a grace period of RCU, which a held answer would have to wait for.
+    pub fn write_elements(&self, before: &Self) -> Result<bool, TableError> {
+        let ([(GuestTable(place), Some(new))], [(_, Some(old))]) = (&self.0[..], &before.0[..]) else {
+            return Ok(false);
+        };
+        if old.chains != new.chains || !old.sets.keys().eq(new.sets.keys()) || old == new {
+            return Ok(false);
+        }
+        let mut batch = place.batch();
+        place.encoder(&mut batch).change(&Change::between(old, new))?;
+        NftOwner::open()?.run(&batch)?;
+        Ok(true)
+    }
+
+    /// Returns true if the kernel has one of the tables
+    pub fn exist(&self) -> bool {
+        let mut tables = self.0.iter();
+        tables.any(|(GuestTable(place), _content)| matches!(place.outline(None), Ok(Some(_))))
     }
 
     /// Removes the tables, if there are any

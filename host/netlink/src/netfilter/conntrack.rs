@@ -55,17 +55,10 @@ impl Connection {
 
     /// Reads the ends of a tuple, and takes the protocol from this connection
     fn with_ends_of(&self, tuple: &[u8]) -> Option<Self> {
-        let addresses = attribute(tuple, CTA_TUPLE_IP)?;
-        let ports = attribute(tuple, CTA_TUPLE_PROTO)?;
-        let end = |at: u16| {
-            let ip = address_at(addresses, at)?;
-            let port = attribute(ports, CTA_PROTO_SRC_PORT + at)?.try_into().ok()?;
-            Some(SocketAddr::new(ip, u16::from_be_bytes(port)))
-        };
         Some(Self {
             transport: self.transport,
-            source: end(0)?,
-            destination: end(1)?,
+            source: end_of(tuple, SOURCE)?,
+            destination: end_of(tuple, DESTINATION)?,
         })
     }
 
@@ -173,16 +166,38 @@ impl Entries {
         })
     }
 
+    /// Removes the entries that a function chooses by the server that their client means, and by the real one
+    pub fn forget_by_servers(self, is_chosen: impl Fn(SocketAddr, SocketAddr) -> bool) -> io::Result<u32> {
+        self.forget(&[], |entry| {
+            let meant = end_of(attribute(entry, CTA_TUPLE_ORIG)?, DESTINATION)?;
+            let real = end_of(attribute(entry, CTA_TUPLE_REPLY)?, SOURCE)?;
+            Some(is_chosen(meant, real))
+        })
+    }
+
+    /// Returns the servers of all entries, in the calling thread's network namespace
+    pub fn servers(self) -> io::Result<BTreeSet<Ipv4Addr>> {
+        let mut servers = BTreeSet::new();
+        self.open()?.ask(CT_GET, NLM_F_DUMP, &[], |entry| {
+            servers.extend(self.first_packet(entry).map(|packet| packet.to));
+        })?;
+        Ok(servers)
+    }
+
+    fn open(self) -> io::Result<Nfnetlink> {
+        Nfnetlink::open(match self {
+            Self::Ipv4 => libc::NFPROTO_IPV4 as u8,
+            Self::Ipv6(_) => libc::NFPROTO_IPV6 as u8,
+        })
+    }
+
     fn unanswered(self, entry: &[u8]) -> Option<FirstPacket> {
         let is_answered = status(entry)? & IPS_SEEN_REPLY != 0;
         self.first_packet(entry).filter(|_packet| !is_answered)
     }
 
     fn forget(self, filter: &[u8], mut is_chosen: impl FnMut(&[u8]) -> Option<bool>) -> io::Result<u32> {
-        let socket = Nfnetlink::open(match self {
-            Self::Ipv4 => libc::NFPROTO_IPV4 as u8,
-            Self::Ipv6(_) => libc::NFPROTO_IPV6 as u8,
-        })?;
+        let socket = self.open()?;
         let mut requests = Vec::new();
         socket.ask(CT_GET, NLM_F_DUMP, filter, |entry| {
             // Other zones belong to other programs. Without a tuple, the kernel would remove all entries.
@@ -236,6 +251,15 @@ fn status(entry: &[u8]) -> Option<u32> {
         .try_into()
         .ok()
         .map(u32::from_be_bytes)
+}
+
+fn end_of(tuple: &[u8], end: u16) -> Option<SocketAddr> {
+    let address = address_at(attribute(tuple, CTA_TUPLE_IP)?, end)?;
+    let port = attribute(attribute(tuple, CTA_TUPLE_PROTO)?, CTA_PROTO_SRC_PORT + end)?;
+    Some(SocketAddr::new(
+        address,
+        u16::from_be_bytes(port.try_into().ok()?),
+    ))
 }
 
 fn address_at(addresses: &[u8], end: u16) -> Option<IpAddr> {
