@@ -81,6 +81,9 @@ pub struct Report {
     /// The cost of an attach with policies, if measured
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub policy_attaches: Option<crate::pods::PolicyAttaches>,
+    /// The time of lookups under a policy by domain name, if measured
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub domain_lookups: Option<crate::pods::DomainLookups>,
     /// The cost of IPv6, one sample per round, if measured
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ipv6: Vec<ipv6::Ipv6Costs>,
@@ -253,6 +256,9 @@ impl Report {
                 self.policy_attaches
                     .as_ref()
                     .map(crate::pods::PolicyAttaches::table),
+                self.domain_lookups
+                    .as_ref()
+                    .map(crate::pods::DomainLookups::table),
             ],
             Part::Ipv6 => vec![ipv6::table(&self.ipv6, self.has_open_vswitch)],
             Part::Growth => vec![self.growth.as_ref().map(Growth::table)],
@@ -288,7 +294,12 @@ impl Report {
             Part::Moves => self.moves.clear(),
             Part::Stress => self.stress.clear(),
             Part::Pods => self.pods = None,
-            Part::Policies => (self.policies, self.policy_costs, self.policy_attaches) = (None, None, None),
+            Part::Policies => {
+                self.policies = None;
+                self.policy_costs = None;
+                self.policy_attaches = None;
+                self.domain_lookups = None;
+            }
             Part::Ipv6 => self.ipv6.clear(),
             Part::Growth => self.growth = None,
             Part::Networks => self.networks.clear(),

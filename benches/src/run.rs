@@ -100,6 +100,10 @@ pub fn run(plan: &Plan, mut log: impl FnMut(&str)) -> Result<Report> {
                 Err(error) => log(&format!("  failed: {error:#}")),
             }
         }
+        match pods::domains::measure(&mut Lab::new()?) {
+            Ok(lookups) => report.domain_lookups = Some(lookups),
+            Err(error) => log(&format!("  failed: {error:#}")),
+        }
         match pods::policy_attaches::measure(&mut Lab::new()?) {
             Ok(attaches) => report.policy_attaches = Some(attaches),
             Err(error) => log(&format!("  failed: {error:#}")),

@@ -2,6 +2,7 @@
 
 mod adds;
 mod agent;
+pub(crate) mod domains;
 pub mod ipv6;
 pub(crate) mod policies;
 pub(crate) mod policy_attaches;
@@ -13,6 +14,7 @@ use lab::topology::Lab;
 use serde::{Deserialize, Serialize};
 
 pub use self::adds::Adds;
+pub use self::domains::DomainLookups;
 pub use self::policies::Policies;
 pub use self::policy_attaches::PolicyAttaches;
 pub use self::policy_costs::PolicyCosts;

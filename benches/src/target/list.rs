@@ -21,13 +21,14 @@ use crate::path::Way::{
 use crate::report::Report;
 use crate::series::Series;
 use crate::stress::Stress;
-use crate::traffic::shapes;
+use crate::traffic::{Layout, shapes};
 
 pub(super) fn targets() -> impl Iterator<Item = Target> {
     traffic()
         .chain(ratios())
         .chain(others())
         .chain(policies())
+        .chain(domains())
         .chain(docker_commands())
         .chain(moves())
         .chain(stress())
@@ -126,6 +127,34 @@ fn target(
         aim: None,
         unit,
     }
+}
+
+fn domains() -> [Target; 4] {
+    [
+        target(
+            "time that a policy by domain name adds to a lookup with a known address",
+            (Native, AtMost(0.3), " ms"),
+            |report| one(report.domain_lookups.as_ref()?.added()?[0]),
+        ),
+        target(
+            "the same with a new address",
+            (Native, AtMost(30.0), " ms"),
+            |report| one(report.domain_lookups.as_ref()?.added()?[1]),
+        ),
+        target(
+            "the same with a second interface",
+            (Native, AtMost(45.0), " ms"),
+            |report| one(report.domain_lookups.as_ref()?.added()?[2]),
+        ),
+        target(
+            "a pool beside five new addresses of domains a second, relative to none",
+            (Everywhere, AtMost(1.1), "×"),
+            |report| {
+                let cost = |shape| report.shape(shape)?.ratio(Layout::Weaved);
+                one(cost("pool-domains")? / cost("pool-policies")?)
+            },
+        ),
+    ]
 }
 
 fn policies() -> [Target; 8] {

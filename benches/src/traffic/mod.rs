@@ -66,7 +66,7 @@ pub fn measure(names: &[String], seconds: u16, mut log: impl FnMut(&str)) -> Res
             if shape.has_policies {
                 weaved.isolate()?;
             }
-            costs.resting_rate = match resting_rates.entry((shape.has_policies, shape.has_churn)) {
+            costs.resting_rate = match resting_rates.entry((shape.has_policies, shape.churn)) {
                 Entry::Occupied(known) => *known.get(),
                 Entry::Vacant(unknown) => *unknown.insert(resting_rate(shape, &weaved)?),
             };
@@ -98,7 +98,7 @@ fn select(names: &[String], kernel: &str) -> Vec<Row> {
     selected.retain(|shape| shape.suits(counts_instructions()));
     selected.retain(|shape| names.is_empty() || names.iter().any(|name| name == shape.name));
     // Policies stay once they are applied, and weaved cleans up after the pods of churn.
-    selected.sort_by_key(|shape| (shape.hosts, shape.has_policies, shape.has_churn));
+    selected.sort_by_key(|shape| (shape.hosts, shape.has_policies, shape.churn));
     let row = |shape: Shape| Row {
         shape,
         costs: ShapeCosts {

@@ -1,12 +1,13 @@
 //! Two nodes with their pods and Services, in the layout of weaved or of a rival.
 
 use std::fmt::Write as _;
-use std::net::Ipv4Addr;
-use std::sync::{Mutex, PoisonError};
+use std::net::{Ipv4Addr, UdpSocket};
+use std::sync::{Mutex, OnceLock, PoisonError};
 
 use anyhow::{Context as _, Result};
 use api::routes;
 use lab::http;
+use lab::internet::{Internet, look_up};
 use lab::requirement::Skip;
 use lab::topology::{Container, ETHERNET, Host, Lab};
 use lab::wait::{PATIENCE, wait_until};
@@ -19,9 +20,12 @@ use super::counters;
 use super::pod::Pod;
 use super::shape::{Destination, Hosts, Traffic};
 use crate::path::join_as_flannel;
+use crate::pods::domains;
 use crate::pods::policy_costs::{SELECTING, apply, policy};
 
 pub(super) const PODS_PER_NODE: u8 = 40;
+/// Number of the pod with a policy by domain name, above those of churn
+const AGENT: u8 = 250;
 
 /// The least that kube-proxy and a firewall do for each packet
 const RULES: &str = "table ip host {
@@ -67,6 +71,8 @@ pub(super) struct Network {
     outsider: Pod,
     /// Pods of churn
     started_pods: Mutex<Vec<Pod>>,
+    /// A pod whose policy lists a domain, its socket, and the name server
+    agent: OnceLock<(Pod, UdpSocket, Internet)>,
     has_policies: bool,
     _lab: Lab,
 }
@@ -100,6 +106,7 @@ impl Network {
             pods: [pods_of(0)?, pods_of(1)?],
             outsider: Pod::outsider()?,
             started_pods: Mutex::default(),
+            agent: OnceLock::new(),
             has_policies: false,
             _lab: lab,
         };
@@ -182,6 +189,22 @@ impl Network {
         Ok(())
     }
 
+    /// Has a further pod on the first node get a new address for a listed domain
+    pub(super) fn look_up_new_address(&self) -> Result<()> {
+        if self.agent.get().is_none() {
+            let pod = Pod::create(0, AGENT)?;
+            attach(&self.nodes[0], &pod)?;
+            let request = json!({"container": pod.path(), "labels": {"app": "agent"}});
+            post(&self.nodes[0], routes::SET_LABELS.path, &request)?;
+            apply(&self.nodes[0], [domains::policy()].into_iter())?;
+            let socket = pod.enter(|| Ok(UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?))?;
+            let internet = Internet::start(&self.nodes[1])?;
+            self.agent.get_or_init(|| (pod, socket, internet));
+        }
+        let (pod, socket, _internet) = self.agent.get().context("no agent")?;
+        look_up(socket, pod.gateway, domains::CHANGING).map(drop)
+    }
+
     /// Adds or removes the blocklist, and empties conntrack, which would keep earlier connections for minutes
     pub(super) fn prepare(&self, traffic: Traffic) -> Result<()> {
         let blocklist = if traffic.has_blocklist { BLOCKLIST } else { "" };
@@ -226,7 +249,9 @@ impl Network {
     }
 
     fn join_by_weaved(&mut self, hosts: Hosts) -> Result<()> {
-        let mut launch = Launch::plain().flag("--ipalloc-range=none");
+        let mut launch = Launch::plain()
+            .flag("--ipalloc-range=none")
+            .flag(&format!("--dns-upstream={}", self.nodes[1].address()?));
         if !super::uses_open_vswitch() {
             launch = launch.flag("--fastdp=bridge");
         }

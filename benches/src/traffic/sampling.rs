@@ -14,12 +14,13 @@ use super::costs::ShapeCosts;
 use super::counters::Counters;
 use super::generator::Generator;
 use super::network::{Layout, Network};
-use super::shape::{Pattern, Shape, Source};
+use super::shape::{Churn, Pattern, Shape, Source};
 use crate::series::Series;
 
 const TICK: Duration = Duration::from_millis(100);
 const SECOND: Duration = Duration::from_secs(1);
 const TICKS_PER_SECOND: usize = 10;
+const ADDRESSES_PER_SECOND: u32 = 5;
 /// Samples of a weaved without traffic
 const RESTING_SECONDS: usize = 7;
 /// Silence before a burst: Open vSwitch has sorted its masks twice by then
@@ -103,7 +104,7 @@ pub(super) fn sample(
     thread::scope(|scope| {
         // The load has a thread of its own, because it changes the namespace and the core of that.
         let load = scope.spawn(|| Turns::open(shape, networks)?.sample(schedule, weaved, costs));
-        if let Some(network) = weaved.filter(|_network| shape.has_churn) {
+        if let Some(network) = weaved.filter(|_network| shape.churn.is_some()) {
             while !load.is_finished() {
                 pass_second(shape, network)?;
             }
@@ -130,8 +131,15 @@ pub(super) fn resting_rate(shape: &Shape, weaved: &Network) -> Result<f64> {
 /// Takes a second, with the churn of a shape
 fn pass_second(shape: &Shape, weaved: &Network) -> Result<()> {
     let begun = Instant::now();
-    if shape.has_churn {
-        weaved.start_pod()?;
+    match shape.churn {
+        Some(Churn::Pods) => weaved.start_pod()?,
+        Some(Churn::Addresses) => {
+            for number in 0..ADDRESSES_PER_SECOND {
+                thread::sleep((SECOND * number / ADDRESSES_PER_SECOND).saturating_sub(begun.elapsed()));
+                weaved.look_up_new_address()?;
+            }
+        }
+        None => {}
     }
     thread::sleep(SECOND.saturating_sub(begun.elapsed()));
     Ok(())

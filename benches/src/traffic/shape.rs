@@ -8,11 +8,19 @@ pub(crate) struct Shape {
     pub(super) traffic: Traffic,
     pub(super) hosts: Hosts,
     pub(super) has_policies: bool,
-    /// A container starts and a Service changes each second
-    pub(super) has_churn: bool,
+    pub(super) churn: Option<Churn>,
     /// Highest costs relative to flannel's layout
     pub(crate) open_vswitch_bound: Option<f64>,
     pub(crate) bridge_bound: Option<f64>,
+}
+
+/// Changes beside the traffic, in each second
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Churn {
+    /// Another container gets five new addresses for a domain that its policy lists
+    Addresses,
+    /// A container starts, and a Service changes
+    Pods,
 }
 
 /// The part of a shape that is the same in all layouts
@@ -118,7 +126,8 @@ pub(crate) fn shapes() -> Vec<Shape> {
         Shape::new("pool-blocklist", pool, Service).policies().blocklist().open_vswitch(0.60).bridge(0.60),
         Shape::new("published", pool, Published).open_vswitch(0.78).bridge(0.88),
         Shape::new("masquerading", pool, Outside).open_vswitch(0.78).bridge(0.88),
-        Shape::new("pool-churn", pool, Service).policies().churn().open_vswitch(0.65).bridge(0.70),
+        Shape::new("pool-churn", pool, Service).policies().churn(Churn::Pods).open_vswitch(0.65).bridge(0.70),
+        Shape::new("pool-domains", pool, Service).policies().churn(Churn::Addresses),
         Shape::new("pool-pairs", pool, ManyServices).policies(),
         Shape::new("local", pool, SameHost).bridge(0.85),
         Shape::new("local-policies", pool, SameHost).policies().open_vswitch(0.85),
@@ -160,7 +169,8 @@ impl Shape {
         };
         let conditions = [
             (self.has_policies, ", policies"),
-            (self.has_churn, ", churn"),
+            (self.churn == Some(Churn::Pods), ", churn"),
+            (self.churn == Some(Churn::Addresses), ", new addresses"),
             (self.traffic.has_blocklist, ", blocklist"),
             (self.hosts.has_oldest_kernel, ", Linux 6.1"),
             (self.hosts.has_virtio, ", virtio-net"),
@@ -200,7 +210,7 @@ impl Shape {
                 is_kubernetes: matches!(destination, Destination::Service | Destination::ManyServices),
             },
             has_policies: false,
-            has_churn: false,
+            churn: None,
             open_vswitch_bound: None,
             bridge_bound: None,
         }
@@ -212,8 +222,8 @@ impl Shape {
         self
     }
 
-    const fn churn(mut self) -> Self {
-        self.has_churn = true;
+    const fn churn(mut self, churn: Churn) -> Self {
+        self.churn = Some(churn);
         self
     }
 

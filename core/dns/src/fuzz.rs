@@ -11,6 +11,7 @@ use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use replica::{DerivedKeys, Identity, Replica as _};
 
+use crate::answer::filtered::{Lookup, MAX_RECORDS};
 use crate::answer::{self, Answer, Authority, Transport};
 use crate::budget::{MAX_WAITING_BYTES, MAX_WEIGHT, Refused};
 use crate::entry::Filter;
@@ -157,6 +158,45 @@ pub fn forward(bytes: &[u8]) {
     }
     if let Some(refusal) = forward.into_error_reply() {
         assert_eq!(refusal[..2], question[..2], "id of the client");
+    }
+}
+
+/// Filters a query, the first piece of the script; the other pieces are replies of the upstream server
+pub fn filtered(bytes: &[u8]) {
+    use hickory_proto::op::Message;
+
+    let mut input = Input::new(bytes);
+    let transport = if input.byte() & 1 == 0 {
+        Transport::Udp
+    } else {
+        Transport::Tcp
+    };
+    let query = input.piece();
+    let Ok(lookup) = Lookup::read(query, transport) else {
+        return;
+    };
+    let upstream = Message::from_vec(&lookup.upstream_query()).expect("a valid query");
+    assert!(upstream.edns.is_none() && upstream.all_sections().next().is_none());
+    let _is_private = lookup.is_private_reverse();
+    for reply in [lookup.no_name(), lookup.no_records()] {
+        Message::from_vec(&reply).expect("a valid reply");
+    }
+    while !input.is_empty() {
+        let Some(resolution) = lookup.resolve(input.piece()) else {
+            continue;
+        };
+        assert_eq!(resolution.reply[..2], query[..2], "id of the client");
+        assert!(resolution.addresses.len() <= MAX_RECORDS);
+        // Other types of records keep whatever faults the upstream server has given them.
+        let reply = Message::from_vec(&resolution.reply);
+        for record in reply.iter().flat_map(Message::all_sections) {
+            if let hickory_proto::rr::RData::A(address) = &record.data {
+                assert!(
+                    resolution.addresses.contains(&address.0),
+                    "an address that no rule would get"
+                );
+            }
+        }
     }
 }
 

@@ -35,6 +35,7 @@ pub mod download;
 pub mod fault;
 pub mod http;
 mod inside;
+pub mod internet;
 pub mod ipv6;
 pub mod judge;
 pub mod member;

@@ -7,7 +7,7 @@ use std::net::Ipv4Addr;
 
 use hickory_proto::op::{Edns, Message, OpCode, Query, ResponseCode};
 use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType};
-use hickory_proto::serialize::binary::{BinDecodable as _, BinEncodable as _, BinEncoder};
+use hickory_proto::serialize::binary::BinDecodable as _;
 
 use super::Transport;
 use super::query::{Parsed, Question, key_of};
@@ -163,17 +163,22 @@ impl Lookup {
             edns.set_max_payload(OUR_PAYLOAD);
             reply.set_edns(edns);
         }
-        let mut bytes = Vec::new();
-        let mut encoder = BinEncoder::new(&mut bytes);
-        encoder.set_max_size(
-            reply::size_limit(&self.question, self.transport)
-                .try_into()
-                .ok()?,
-        );
-        reply.emit(&mut encoder).ok()?;
-        // The encoder leaves the start of a record that did not fit.
-        encoder.trim();
-        Some(bytes)
+        let limit = reply::size_limit(&self.question, self.transport);
+        loop {
+            let bytes = reply.to_vec().ok()?;
+            if bytes.len() <= limit {
+                return Some(bytes);
+            }
+            // musl before 1.2.4 never asks again over TCP, so as many records stay as fit. A question alone always does.
+            let fitting = reply
+                .answers
+                .len()
+                .saturating_mul(limit)
+                .checked_div(bytes.len())?;
+            reply.answers.truncate(fitting);
+            reply.authorities.clear();
+            reply.metadata.truncation = true;
+        }
     }
 
     fn empty_reply(&self, code: ResponseCode) -> Vec<u8> {

@@ -30,6 +30,6 @@ spec:
   containers:
     - name: coredns
       image: busybox:lab
-      command: [sh, -c, 'printf ". {\nready\nkubernetes cluster.local\n}\n" >Corefile; exec /tools/bin/coredns']
+      command: [sh, -c, 'printf ". {\nready\nkubernetes cluster.local in-addr.arpa\n@MORE@\n}\n" >Corefile; exec /tools/bin/coredns']
       volumeMounts: [{name: tools, mountPath: /tools, readOnly: true}]
       readinessProbe: {httpGet: {path: /ready, port: 8181}, periodSeconds: 2, timeoutSeconds: 5}

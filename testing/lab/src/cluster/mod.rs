@@ -338,9 +338,14 @@ impl Cluster {
 
     /// Creates CoreDNS on the first node
     pub fn add_dns(&self) -> Result<()> {
+        self.add_dns_with("")
+    }
+
+    /// Like [`Self::add_dns`], with a further line in its Corefile
+    pub fn add_dns_with(&self, line: &str) -> Result<()> {
         self.wait("kubectl --namespace kube-system get serviceaccount default")?;
         let objects = include_str!("dns.yaml").replace("@TOOLS@", &self.tools.to_string_lossy());
-        let objects = objects.replace(
+        let objects = objects.replace("@MORE@", line).replace(
             "@ADDRESSES@",
             &self.profile.addresses(self.profile.service(10)).join("\", \""),
         );

@@ -51,6 +51,13 @@ pub(crate) fn install(cluster: &Cluster) -> Result<()> {
     cluster.wait_for_network()
 }
 
+/// Gives a running cluster a password by the commands of the manual, which restart each weaved
+pub(crate) fn add_password(cluster: &Cluster) -> Result<()> {
+    let [add, _rotate] = page::blocks(passwords::SCENARIO.name)?;
+    cluster.sh(&add)?;
+    wait_for_old_pods(cluster)
+}
+
 /// Replaces the pods of the DaemonSet, while one pod pings another every 10 ms
 fn update_under_pings(cluster: &Cluster, from: &Pod, to: Ipv4Addr) -> Result<Pings> {
     let pinging = start_pings(from, to)?;
@@ -107,7 +114,7 @@ fn kubectl(cluster: &Cluster, line: &str) -> Result<String> {
 }
 
 /// Waits for an Event with this reason whose text matches a basic regular expression
-fn wait_for_event(cluster: &Cluster, reason: &str, pattern: &str) -> Result<()> {
+pub(crate) fn wait_for_event(cluster: &Cluster, reason: &str, pattern: &str) -> Result<()> {
     let events =
         format!("kubectl get events --field-selector reason={reason} --output custom-columns=:message");
     print!(

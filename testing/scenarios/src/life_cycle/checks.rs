@@ -73,6 +73,14 @@ impl Checks {
         symptoms.extend(duplicates);
         driver.write_services(model, &addresses)?;
         symptoms.extend(self.traffic.round(model, &addresses, patience)?);
+        for container in model.filtered() {
+            if let Some(namespace) = self.traffic.namespace_of(container)
+                && let Err(error) = driver.outside.resolve(namespace, patience)
+            {
+                let seen = format!("{error:#}");
+                symptoms.push(Symptom::Unfiltered { container, seen });
+            }
+        }
         for container in model.routed() {
             if let Some(namespace) = self.traffic.namespace_of(container)
                 && let Err(error) = driver.outside.exchange(namespace, patience)

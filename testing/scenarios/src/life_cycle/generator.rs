@@ -25,7 +25,7 @@ struct Choice {
     steps: Vec<Step>,
 }
 
-/// Returns this many random steps, those that end the faults, and the [`ending`]
+/// Returns this many random steps, those that end the faults, those [`with_site`], and the [`ending`]
 ///
 /// In the second half, two hosts are routers; one that has lost its state advertises again.
 pub(crate) fn generate(seed: u64, length: usize) -> Vec<Step> {
@@ -45,8 +45,47 @@ pub(crate) fn generate(seed: u64, length: usize) -> Vec<Step> {
     }
     steps.extend(exhaust(&mut model, &recoveries()));
     steps.extend(exhaust(&mut model, &advertisements));
+    for step in with_site(&model) {
+        if model.allows(step) {
+            model = model.after(step);
+            steps.push(step);
+        }
+    }
     steps.extend(ending(hosts, &model));
     steps
+}
+
+/// Lets the routed containers reach the outside server only by its name, also a new one, and after a crash of weaved
+fn with_site(model: &Model) -> [Step; 6] {
+    let host = HOSTS[0];
+    let container = next_container(model);
+    let isolation = Isolation {
+        app: App::Web,
+        direction: Direction::Egress,
+    };
+    let rule = Rule {
+        peer: App::Db,
+        ports: Ports::AllAndSite,
+    };
+    let spec = Spec {
+        host,
+        way: Way::Cni,
+        app: App::Web,
+        duty: Duty::Active,
+    };
+    [
+        Step::ApplyPolicy(host, isolation, rule),
+        Step::Start(container, spec),
+        Step::Host(HostEvent::KillWeaved, host),
+        Step::Host(HostEvent::StartWeaved, host),
+        Step::DeletePolicy(host, isolation),
+        Step::Container(ContainerEvent::Remove, container),
+    ]
+}
+
+fn next_container(model: &Model) -> ContainerId {
+    let last = model.containers.keys().next_back();
+    ContainerId(last.map_or(1, |last| last.0 + 1))
 }
 
 /// Moves the reserved address and the route away from a host that is cut off, and then from one that is destroyed
@@ -159,8 +198,7 @@ fn recoveries() -> Vec<Step> {
 }
 
 fn starts(model: &Model, duty: Duty) -> Vec<Step> {
-    let last = model.containers.keys().next_back();
-    let container = ContainerId(last.map_or(1, |last| last.0 + 1));
+    let container = next_container(model);
     let mut places = combine(&HOSTS, Way::ALL, |host, way| (host, way));
     // Chance would seldom give the steps of a move, so the ending has them.
     places.retain(|(_host, way)| *way != Way::Reserved);

@@ -169,6 +169,8 @@ words! {
         All = "all-ports",
         /// Only TCP to the low port of the servers
         Low = "low-port",
+        /// All, and the policy also lists the domain of the outside server; only for egress
+        AllAndSite = "and-site",
     }
 }
 

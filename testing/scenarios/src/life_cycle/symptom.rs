@@ -17,6 +17,8 @@ pub(crate) enum Symptom {
     Absent { container: ContainerId, seen: String },
     /// A selected container does not reach the outside server with the egress address
     Unrouted { container: ContainerId, seen: String },
+    /// The lookups of a container do not follow the domains in its policy
+    Unfiltered { container: ContainerId, seen: String },
     /// A container does not resolve its own name in weaved's domain
     Unresolved { container: ContainerId, seen: String },
     /// A container has another address than before
@@ -99,6 +101,7 @@ impl Symptom {
             }
             Self::Absent { container, .. }
             | Self::Unrouted { container, .. }
+            | Self::Unfiltered { container, .. }
             | Self::Unresolved { container, .. }
             | Self::Moved { container, .. }
             | Self::NameMissing {
@@ -126,6 +129,7 @@ impl fmt::Display for Symptom {
             Self::Passed(connection) => write!(f, "forbidden, but passes: {connection}"),
             Self::Absent { container, seen } => write!(f, "{container} is not on the network: {seen}"),
             Self::Unrouted { container, seen } => write!(f, "the route fails for {container}: {seen}"),
+            Self::Unfiltered { container, seen } => write!(f, "the lookups of {container} are wrong: {seen}"),
             Self::Unresolved { container, seen } => {
                 write!(f, "{container} does not resolve its name: {seen}")
             }

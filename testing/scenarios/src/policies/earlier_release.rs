@@ -11,7 +11,8 @@ use lab::weave::{Launch, Version, usual_path};
 
 use super::bystanders::{FLOATING, database, keeps_holders};
 use super::datagrams::{OPEN_PORT, arrives};
-use super::{PATIENCE, apply_with};
+use super::domains::sites;
+use super::{PATIENCE, app, apply, apply_with};
 use crate::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
@@ -66,5 +67,19 @@ fn act(lab: &mut Lab) -> Result<()> {
     );
     let status = earlier.ctl(&["status"])?;
     ensure!(status.starts_with("ok"), "{status}");
-    keeps_holders(router, other, web)
+    keeps_holders(router, other, web)?;
+
+    let mut of_other = sites("www.allowed.test");
+    of_other["spec"]["podSelector"] = app("other");
+    let warnings = apply(present, &[of_other])?;
+    let too_old = "its weaved is too old for policies by domain name";
+    ensure!(warnings.contains(&format!("earlier: {too_old}")), "{warnings}");
+    wait_until("the status names the host", PATIENCE, || {
+        Ok(present.ctl(&["status"])?.contains(too_old))
+    })?;
+    ensure!(
+        !reaches(other, other.address, web)?,
+        "0.3.0 allows something for domains"
+    );
+    Ok(())
 }

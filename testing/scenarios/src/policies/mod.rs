@@ -7,6 +7,7 @@ pub(crate) mod cluster;
 pub(crate) mod cyclonus;
 mod datagrams;
 mod detours;
+pub(crate) mod domains;
 pub(crate) mod earlier_release;
 pub(crate) mod guests;
 pub(crate) mod hosts;

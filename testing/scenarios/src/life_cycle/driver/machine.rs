@@ -73,6 +73,12 @@ impl Machine {
     /// Boots the host, which starts no program yet
     pub(super) fn power_on(&self) -> Result<()> {
         self.host.power_on()?;
+        let resolv_conf = self.host.files().join("resolv.conf");
+        fs::write(&resolv_conf, format!("nameserver {GATEWAY}\n"))?;
+        self.host.sh(&format!(
+            "mount --bind {} /etc/resolv.conf",
+            resolv_conf.display()
+        ))?;
         let namespace = self.host.namespace();
         if self.id.has_services() && !backend::is_openvswitch() {
             // As the installers of Kubernetes require.

@@ -285,5 +285,9 @@ fn manifest(isolation: Isolation, rule: Rule) -> Value {
     }
     let mut spec = json!({"podSelector": app(&isolation.app.to_string()), "policyTypes": [policy_type]});
     spec[isolation.direction.to_string()] = json!([allowed]);
-    policy(&policy_name(isolation), spec)
+    let mut manifest = policy(&policy_name(isolation), spec);
+    if rule.ports == Ports::AllAndSite {
+        manifest["metadata"]["annotations"] = json!({"weave.works/egress-domains": outside::NAME});
+    }
+    manifest
 }

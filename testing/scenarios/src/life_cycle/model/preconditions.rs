@@ -1,7 +1,7 @@
 //! The steps that are possible in a state of the model.
 
 use super::{ContainerState, Link, Model, Phase};
-use crate::life_cycle::step::{ContainerEvent, HostEvent, HostId, Spec, Step, Way};
+use crate::life_cycle::step::{ContainerEvent, Direction, HostEvent, HostId, Ports, Spec, Step, Way};
 
 impl Model {
     /// Returns true if the step is possible now, and the manual says that it succeeds
@@ -26,7 +26,10 @@ impl Model {
             Step::AddName(container, alias) => is_managed(container) && !has_alias(container, alias),
             Step::RemoveName(container, alias) => is_managed(container) && has_alias(container, alias),
             Step::ApplyPolicy(host, isolation, rule) => {
-                self.has_latest_policies(host) && self.policies.rules.get(&isolation) != Some(&rule)
+                let has_meaning = rule.ports != Ports::AllAndSite || isolation.direction == Direction::Egress;
+                has_meaning
+                    && self.has_latest_policies(host)
+                    && self.policies.rules.get(&isolation) != Some(&rule)
             }
             Step::DeletePolicy(host, isolation) => {
                 self.has_latest_policies(host) && self.policies.rules.contains_key(&isolation)

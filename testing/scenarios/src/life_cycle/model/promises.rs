@@ -9,7 +9,7 @@ use lab::ipv6::IpVersion;
 
 use super::{Link, Model, Policies};
 use crate::life_cycle::step::{
-    Alias, App, ContainerId, Direction, Duty, HOSTS, HostId, Isolation, Ports, ServiceId, Way,
+    Alias, App, ContainerId, Direction, Duty, HOSTS, HostId, Isolation, Ports, Rule, ServiceId, Way,
 };
 
 /// Ports of the servers in each container; the high one is in the range from which clients get theirs
@@ -166,19 +166,36 @@ impl Model {
         let has_router = HOSTS
             .into_iter()
             .any(|host| self.hosts[&host].is_router && self.can_take_over(host));
-        let isolation = Isolation {
-            app: App::Web,
-            direction: Direction::Egress,
-        };
         self.all_running().filter(move |container| {
             let state = &self.containers[container];
             let is_selected = state.app == App::Web && state.duty == Duty::Active;
-            let is_isolated = self.hosts[&state.spec.host]
-                .policies
-                .rules
-                .contains_key(&isolation);
+            let is_isolated = self
+                .egress_rule(*container)
+                .is_some_and(|rule| rule.ports != Ports::AllAndSite);
             has_router && is_selected && !is_isolated && self.can_take_over(state.spec.host)
         })
+    }
+
+    /// Returns the containers that resolve the listed name of the outside server, and no other outside name
+    pub(crate) fn filtered(&self) -> impl Iterator<Item = ContainerId> {
+        self.all_running().filter(|container| {
+            let state = &self.containers[container];
+            let host = &self.hosts[&state.spec.host];
+            let has_site = self
+                .egress_rule(*container)
+                .is_some_and(|rule| rule.ports == Ports::AllAndSite);
+            has_site && host.runs_weaved && !host.is_cut_off
+        })
+    }
+
+    /// Returns the rule for the egress of a container, as its host has heard it
+    fn egress_rule(&self, container: ContainerId) -> Option<&Rule> {
+        let state = &self.containers[&container];
+        let isolation = Isolation {
+            app: state.app,
+            direction: Direction::Egress,
+        };
+        self.hosts[&state.spec.host].policies.rules.get(&isolation)
     }
 
     /// Returns the pairs that surely exchange packets in a check, the lower container first
@@ -234,7 +251,7 @@ impl Policies {
     fn allow(&self, isolation: Isolation, peer: Option<App>, route: Route) -> bool {
         self.rules.get(&isolation).is_none_or(|rule| {
             let has_port = match rule.ports {
-                Ports::All => true,
+                Ports::All | Ports::AllAndSite => true,
                 Ports::Low => route.protocol == PortProtocol::Tcp && route.port == LOW_PORT,
             };
             has_port && peer == Some(rule.peer)
