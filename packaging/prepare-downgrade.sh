@@ -14,3 +14,8 @@ if [ -f $conf ] && grep -Eq "$setting" $conf; then
     sed -i --follow-symlinks -E "/$setting/ s/^/#/" $conf
     echo "$conf: WEAVE_STEERING=requests is a comment now, because release 0.5.0 does not know that value" >&2
 fi
+# Release 0.5.0 does not know the table that leads their lookups to weaved, and so never removes it.
+if weavectl policy list -o json 2>/dev/null | grep -q '"weave.works/egress-domains"'; then
+    echo "Release 0.5.0 allows nothing for policies that list domains. Their containers resolve no names until you" \
+        "restart them." >&2
+fi
