@@ -128,7 +128,7 @@ pub(super) const SECTIONS: [Section; 9] = [
 ];
 
 /// Shapes of the first table, real applications first
-const SHAPES: [&str; 24] = [
+const SHAPES: [&str; 23] = [
     "iperf",
     "iperf-8",
     "nginx",
@@ -140,7 +140,6 @@ const SHAPES: [&str; 24] = [
     OF_OLDEST_KERNEL,
     "pool-blocklist",
     "pool-churn",
-    "pool-domains",
     "published",
     "masquerading",
     "local",

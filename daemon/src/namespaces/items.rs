@@ -70,6 +70,10 @@ impl Site {
             | Item::NameServers(_)
             | Item::NameFilter(_)
             | Item::Replies(_) => {
+                if let Item::NameFilter(_) = item {
+                    // The filter listens there, and a namespace that was made by hand has it down.
+                    self.links().await?.ensure_up(&"lo".parse()?).await?;
+                }
                 let first = redirections.first().copied();
                 let write = move |item: &Item, tables: GuestTables| {
                     tables.write()?;

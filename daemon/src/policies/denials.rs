@@ -94,24 +94,19 @@ impl Policies {
         if denials.latest.len() == KEPT {
             denials.latest.pop_front();
         }
-        denials.latest.push_back((opening, denial.clone()));
+        let lines = denials.lines.get_or_insert_with(|| Bucket::full(LINES, now));
+        let line = lines.take(LINES, now).then(|| describe(opening, &denial));
+        denials.unlogged += u64::from(line.is_none());
+        denials.latest.push_back((opening, denial));
         drop(denials);
-        self.log_denial(|| describe(opening, &denial));
+        if let Some(line) = line {
+            log::info!("{line}");
+        }
     }
 
-    /// Logs a line, or only counts it if it exceeds the rate
-    pub(super) fn log_denial(&self, line: impl FnOnce() -> String) {
-        let now = Instant::now();
-        let mut denials = lock(&self.0.denials);
-        let is_logged = denials
-            .lines
-            .get_or_insert_with(|| Bucket::full(LINES, now))
-            .take(LINES, now);
-        denials.unlogged += u64::from(!is_logged);
-        drop(denials);
-        if is_logged {
-            log::info!("{}", line());
-        }
+    /// Counts a denial for the next summary
+    pub(super) fn count_unlogged(&self) {
+        lock(&self.0.denials).unlogged += 1;
     }
 
     /// Logs how many denials have got no line, until it is dropped

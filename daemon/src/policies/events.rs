@@ -1,4 +1,4 @@
-//! Events about policies other than forbidden connections: their changes, and refused frames and lookups.
+//! Events about policies other than forbidden connections: their changes, and refused frames.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem::discriminant;
@@ -37,8 +37,6 @@ pub(super) struct Events {
     bucket: Option<Bucket>,
     /// Faults of ports that have had an event, each with the end of its quiet time
     quiet: BTreeMap<(String, FrameFault), Instant>,
-    /// The same for the names that containers have looked up
-    quiet_names: BTreeMap<(String, String), Instant>,
 }
 
 /// A change of a policy that has no event yet
@@ -76,18 +74,6 @@ impl Events {
         let quiet = if is_distinct { QUIET } else { LONG_QUIET };
         self.quiet.insert((device.to_owned(), fault), now + quiet);
         true
-    }
-
-    /// Returns true if a lookup gets an event now
-    fn admits_name(&mut self, container: &str, name: &str, now: Instant) -> bool {
-        self.quiet_names.retain(|_lookup, until| *until > now);
-        let lookup = (container.to_owned(), name.to_owned());
-        let bucket = self.bucket.get_or_insert_with(|| Bucket::full(EVENTS, now));
-        let is_admitted = !self.quiet_names.contains_key(&lookup) && bucket.take(EVENTS, now);
-        if is_admitted {
-            self.quiet_names.insert(lookup, now + QUIET);
-        }
-        is_admitted
     }
 }
 
@@ -169,23 +155,6 @@ impl Policies {
             }
             tokio::time::sleep(GATHER.max(begun.elapsed() * REST)).await;
         }
-    }
-
-    /// Gives an event and a line of the log to a lookup that policies refuse, or would refuse
-    pub(super) fn record_lookup(&self, container: &str, name: &str, cause: &str) {
-        if !lock(&self.0.events).admits_name(container, name, Instant::now()) {
-            return;
-        }
-        let (state, verb) = match self.0.parts.mode == PolicyMode::Enforce {
-            true => ("refused", "denied"),
-            false => ("audited", "would deny"),
-        };
-        let name = name.escape_default().to_string();
-        self.log_denial(|| format!("policies {verb} the lookup of {name} from {container}; {cause}"));
-        let mut event = PolicyEvent::new(container.to_owned(), state);
-        event.cause = Some(cause.to_owned());
-        event.domain = Some(name);
-        lock(&self.0.events).add(event);
     }
 
     fn record_frame(&self, device: &str, fault: FrameFault) {

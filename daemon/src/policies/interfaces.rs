@@ -1,5 +1,7 @@
 //! The endpoints of this host, as policies see them.
 
+use std::collections::BTreeMap;
+
 use api::ipv4_addresses;
 use endpoints::Record;
 use model::{IfName, Mac};
@@ -39,12 +41,6 @@ impl Interface {
         matches!(self.claim.identity, Identity::Pod { .. })
     }
 
-    /// Returns true for itself, and for another interface in the same namespace
-    pub(super) fn has_container_of(&self, other: &Self) -> bool {
-        let both = self.namespace.as_ref().zip(other.namespace.as_ref());
-        self.device == other.device || both.is_some_and(|(own, other)| own.id == other.id)
-    }
-
     /// Returns true if a value of `--policy-exempt` names its container
     pub(super) fn is_among(&self, patterns: &[String]) -> bool {
         let name = self.claim.identity.name();
@@ -54,6 +50,19 @@ impl Interface {
             None => name == pattern,
         })
     }
+}
+
+/// Returns the interfaces of each container; one that is not in its namespace yet stands alone
+pub(super) fn by_container<'a>(interfaces: impl Iterator<Item = &'a Interface>) -> Vec<Vec<&'a Interface>> {
+    let mut containers: BTreeMap<_, Vec<&Interface>> = BTreeMap::new();
+    for interface in interfaces {
+        let namespace = interface.namespace.as_ref().map(|namespace| namespace.id);
+        containers
+            .entry(namespace.ok_or(&interface.device))
+            .or_default()
+            .push(interface);
+    }
+    containers.into_values().collect()
 }
 
 pub(super) fn identity_of(record: &Record) -> Identity {

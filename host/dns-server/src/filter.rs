@@ -24,7 +24,7 @@ use super::responder::Responder;
 
 /// The policies of containers, each of which is known by one of its addresses
 pub trait NamePolicies: Debug + Send + Sync {
-    /// Decides about a lookup that would go to these servers; none if the policies are unknown
+    /// Decides about a lookup, which a rule for one of these servers would open; none if the policies are unknown
     fn treat<'a>(
         &'a self,
         client: Ipv4Addr,
@@ -104,13 +104,12 @@ impl Filter {
         }
         let servers = match cluster {
             Some((server, _domain)) => vec![server],
-            // A container without a route out gets none through queries.
-            None if self.container.server == Some(docker::create::INTERNAL_DNS) => {
-                return Some(lookup.no_name());
-            }
             None => responder.servers_for(&Forwarding::AsDocker),
         };
-        let treatment = self.policies.treat(client, lookup.name(), &servers).await?;
+        // On an internal network, only the list opens lookups. The container may have a second network with a way out.
+        let is_internal = self.container.server == Some(docker::create::INTERNAL_DNS);
+        let openable = if is_internal { &[] } else { &servers[..] };
+        let treatment = self.policies.treat(client, lookup.name(), openable).await?;
         let reply = match treatment {
             Treatment::Refused => Some(lookup.no_name()),
             Treatment::Listed if lookup.asks_for_other_addresses() => Some(lookup.no_records()),

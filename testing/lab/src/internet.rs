@@ -14,7 +14,7 @@ use std::io::{self, Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use hickory_proto::op::{Message, Query, ResponseCode};
@@ -154,10 +154,17 @@ pub fn receive_answer(socket: &UdpSocket, patience: Duration) -> Result<(Respons
 
 /// Looks up a name that has to have an address
 pub fn look_up(socket: &UdpSocket, server: Ipv4Addr, name: &str) -> Result<Ipv4Addr> {
-    send_query(socket, server, name)?;
-    let (code, addresses) = receive_answer(socket, PATIENCE)?;
-    let first = addresses.first().copied();
-    first.with_context(|| format!("{name} has no address: {code}"))
+    let deadline = Instant::now() + scaled(PATIENCE);
+    loop {
+        send_query(socket, server, name)?;
+        let (code, addresses) = receive_answer(socket, PATIENCE)?;
+        // On a busy machine, the rules may take longer than an answer is held. Resolvers then ask again.
+        if code != ResponseCode::ServFail || Instant::now() > deadline {
+            let first = addresses.first().copied();
+            return first.with_context(|| format!("{name} has no address: {code}"));
+        }
+        thread::sleep(Duration::from_millis(100));
+    }
 }
 
 /// Repeats a step on a thread until the zone is dropped; a failure concerns only one client

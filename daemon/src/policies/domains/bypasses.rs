@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
 
 use api::{ApiError, PolicyGap};
 use futures_util::{StreamExt as _, stream};
@@ -26,12 +27,21 @@ const NAMED: usize = 64;
 /// The traits of a container that decide whether its rules hold
 #[derive(Debug, Clone, Copy, Default)]
 struct Traits {
-    /// The capabilities that all its processes can have
+    /// The capabilities that it can have, or a container that shares its network
     capabilities: u64,
     /// It has an interface that only the rules inside it judge
     has_other_interface: bool,
     /// Its packets come from a stack behind the namespace
     has_own_stack: bool,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Process {
+    netns: NetnsId,
+    /// The inode of its mount namespace
+    mounts: u64,
+    /// Its bounding set
+    capabilities: u64,
 }
 
 impl Policies {
@@ -132,29 +142,40 @@ impl Traits {
     }
 }
 
-/// Returns the capabilities in the bounding sets of all processes of each network namespace; blocks
-///
-/// An administrator's shell in a container has more than the container.
+/// Returns the capabilities that a container in each network namespace can have; blocks
 fn capabilities() -> BTreeMap<NetnsId, u64> {
-    let read = |process: fs::DirEntry| {
-        let netns = fs::metadata(process.path().join("ns/net")).ok()?;
-        let status = fs::read(process.path().join("status")).ok()?;
+    let read = |process: &Path| {
+        let netns = fs::metadata(process.join("ns/net")).ok()?;
+        let mounts = fs::metadata(process.join("ns/mnt")).ok()?;
+        let status = fs::read(process.join("status")).ok()?;
         // The name of a process, in the first line, may be any bytes.
         let status = String::from_utf8_lossy(&status);
         let bits = status.lines().find_map(|line| line.strip_prefix("CapBnd:"))?;
-        let bits = u64::from_str_radix(bits.trim(), 16).ok()?;
-        Some((NetnsId::new(netns.dev(), netns.ino()), bits))
+        Some(Process {
+            netns: NetnsId::new(netns.dev(), netns.ino()),
+            mounts: mounts.ino(),
+            capabilities: u64::from_str_radix(bits.trim(), 16).ok()?,
+        })
     };
-    let mut common = BTreeMap::new();
-    for (netns, bits) in fs::read_dir("/proc")
-        .into_iter()
-        .flatten()
-        .flatten()
-        .filter_map(read)
-    {
-        *common.entry(netns).or_insert(bits) &= bits;
+    let of_host = read(Path::new("/proc/1")).map(|init| init.mounts);
+    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+    of_containers(entries.filter_map(|entry| read(&entry.path())), of_host)
+}
+
+/// Joins the capabilities of the containers in each network namespace, which differ by their mount namespaces
+///
+/// An administrator's shell has more than the container. It either has the host's mounts, or is one process of several.
+fn of_containers(processes: impl Iterator<Item = Process>, of_host: Option<u64>) -> BTreeMap<NetnsId, u64> {
+    let mut containers = BTreeMap::new();
+    for process in processes.filter(|process| Some(process.mounts) != of_host) {
+        let common = containers.entry((process.netns, process.mounts));
+        *common.or_insert(u64::MAX) &= process.capabilities;
     }
-    common
+    let mut joined = BTreeMap::new();
+    for ((netns, _mounts), capabilities) in containers {
+        *joined.entry(netns).or_default() |= capabilities;
+    }
+    joined
 }
 
 #[cfg(test)]
@@ -180,6 +201,25 @@ mod tests {
                 .bypass()
                 .and_then(|(_kind, message)| message.split(',').next());
             assert_eq!(cause, wanted, "{traits:?}");
+        }
+    }
+
+    #[test]
+    fn a_sidecar_counts_and_an_administrator_does_not() {
+        const HOST: u64 = 1;
+        let netns = NetnsId::new(4, 7);
+        for (case, processes, wanted) in [
+            ("a privileged exec", [(2, 0), (2, NET_ADMIN)], 0),
+            ("nsenter --net", [(2, 0), (HOST, NET_ADMIN)], 0),
+            ("a sidecar", [(2, NET_RAW), (3, NET_ADMIN)], NET_RAW | NET_ADMIN),
+        ] {
+            let processes = processes.map(|(mounts, capabilities)| Process {
+                netns,
+                mounts,
+                capabilities,
+            });
+            let found = of_containers(processes.into_iter(), Some(HOST));
+            assert_eq!(found[&netns], wanted, "{case}");
         }
     }
 }

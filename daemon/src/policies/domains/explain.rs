@@ -6,7 +6,7 @@ use std::sync::Arc;
 use api::{Attempt, PolicyExplanation};
 use policy::{DOMAINS_ANNOTATION, Resolved, is_domain_name};
 
-use super::DomainClient;
+use super::{DomainClient, NO_DOMAINS};
 use crate::driver::peer_calls::Call;
 use crate::policies::explain::TIMEOUT;
 use crate::policies::{InForce, Policies};
@@ -52,14 +52,14 @@ impl Policies {
             notes.push(format!("{policy} lists {entry}"));
         }
         let addresses = Vec::from_iter(addresses.iter().map(Ipv4Addr::to_string)).join(", ");
+        let host = in_force.host_of(attempt.from);
+        let is_on_old_host = host.is_some_and(|host| in_force.hosts_without_domains().contains(&host));
         notes.push(match resolved {
-            _ if !rules.lists(&name) => {
-                let effect = match rules.forwards_to(Ipv4Addr::UNSPECIFIED) {
-                    true => "its addresses are allowed only if another rule has them",
-                    false => "its lookups are refused",
-                };
-                format!("no policy of {client} lists {name}, so {effect}; add it to the annotation {DOMAINS_ANNOTATION}")
-            }
+            _ if is_on_old_host => format!("on the host of {client}, {NO_DOMAINS}"),
+            _ if !rules.lists(&name) => format!(
+                "no policy of {client} lists {name}, so it resolves only if another rule allows DNS; add it to the \
+                 annotation {DOMAINS_ANNOTATION}"
+            ),
             None => format!("the host of {client} has not told its lookups"),
             Some(_) if addresses.is_empty() => format!(
                 "{client} has got no address for {name} yet; a lookup allows them, except those of containers and of its host"

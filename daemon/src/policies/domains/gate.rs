@@ -47,7 +47,7 @@ impl NamePolicies for Gate {
         if let Some(policies) = self.policies()
             && let Some(client) = policies.in_force().domain_clients.get(&client)
         {
-            policies.record_lookup(&client.name, name, "no policy lists the name");
+            policies.record_refusal(client, name, "no policy lists the name");
         }
     }
 
@@ -77,7 +77,7 @@ impl Policies {
         Arc::new(Gate(Arc::downgrade(&self.0)))
     }
 
-    fn audits(&self) -> bool {
+    pub(super) fn audits(&self) -> bool {
         self.0.parts.mode == PolicyMode::Audit
     }
 
@@ -134,7 +134,7 @@ impl Policies {
                 let cause = format!(
                     "the container has {limit} addresses of domains that are new or in use; allow such a site with an ipBlock"
                 );
-                self.record_lookup(&client.name, name, &cause);
+                self.record_refusal(client, name, &cause);
                 return false;
             }
         }

@@ -9,6 +9,7 @@ use model::{Bucket, Rate};
 use policy::{DomainRules, Resolved, Rulebook};
 use store::{Slot, Store, StoreError, Written};
 
+use super::refusals::Refusals;
 use crate::policies::interfaces::Interface;
 
 /// Rate at which the new addresses of a container get a round at once
@@ -36,6 +37,7 @@ struct Container {
     rounds: Option<Bucket>,
     /// A sweep before this time would free nothing
     full_until: Option<Instant>,
+    refusals: Refusals,
 }
 
 impl Lookups {
@@ -60,9 +62,10 @@ impl Lookups {
         rulebook: &Rulebook,
         store: &Store,
     ) -> BTreeMap<String, Arc<Resolved>> {
-        for interface in interfaces {
-            if let Some(rules) = rulebook.domains.get(&interface.device) {
-                self.inherit(interface, interfaces);
+        for container in super::containers(interfaces, rulebook) {
+            for interface in &container {
+                self.inherit(interface, &container);
+                let rules = &rulebook.domains[&interface.device];
                 // An audit keeps all names, so that connections survive once their names are listed and enforced.
                 let keeps_all = rulebook.plan.audits || rules.awaits_labels();
                 self.set_rules(&interface.device, rules, keeps_all);
@@ -144,6 +147,10 @@ impl Lookups {
         Some(&mut self.containers.get_mut(device)?.full_until)
     }
 
+    pub(super) fn refusals(&mut self, device: &str) -> Option<&mut Refusals> {
+        Some(&mut self.containers.get_mut(device)?.refusals)
+    }
+
     fn insert(&mut self, device: &str, name: &str, address: Ipv4Addr, now: u64) {
         let Some(container) = self.containers.get_mut(device) else {
             return;
@@ -158,15 +165,12 @@ impl Lookups {
     }
 
     /// Gives an interface without entries those that its container has at another one
-    fn inherit(&mut self, interface: &Interface, interfaces: &[Interface]) {
+    fn inherit(&mut self, interface: &Interface, siblings: &[&Interface]) {
         let own = self.containers.entry(interface.device.clone()).or_default();
         if own.resolved.entries().next().is_some() {
             return;
         }
-        for sibling in interfaces
-            .iter()
-            .filter(|other| other.has_container_of(interface))
-        {
+        for sibling in siblings {
             let resolved = self
                 .containers
                 .get(&sibling.device)

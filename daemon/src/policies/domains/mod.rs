@@ -10,6 +10,7 @@ mod bypasses;
 mod explain;
 mod gate;
 mod lookups;
+mod refusals;
 mod sweep;
 
 use std::collections::BTreeMap;
@@ -22,7 +23,7 @@ use policy::{DomainRules, Resolved, Rulebook};
 use store::{Slot, Store, StoreError};
 
 pub(super) use self::lookups::Lookups;
-use super::interfaces::Interface;
+use super::interfaces::{Interface, by_container};
 use super::{InForce, Policies, lock};
 use crate::driver::control_task::unix_ms;
 use crate::namespaces::namespace::Namespace;
@@ -107,24 +108,26 @@ pub(super) fn clients(
     resolved: &BTreeMap<String, Arc<Resolved>>,
 ) -> DomainClients {
     let mut clients = DomainClients::new();
-    for interface in interfaces {
-        let Some(rules) = rulebook.domains.get(&interface.device) else {
-            continue;
-        };
-        let siblings = interfaces
-            .iter()
-            .filter(|other| other.has_container_of(interface));
-        let client = Arc::new(DomainClient {
-            name: interface.claim.identity.name().to_owned(),
-            devices: siblings.map(|sibling| sibling.device.clone()).collect(),
-            namespace: interface.namespace.clone(),
-            rules: Arc::clone(rules),
-            resolved: resolved.get(&interface.device).cloned().unwrap_or_default(),
-        });
-        let addresses = interface.claim.addresses.iter();
-        clients.extend(addresses.map(|address| (*address, Arc::clone(&client))));
+    for container in containers(interfaces, rulebook) {
+        for interface in &container {
+            let client = Arc::new(DomainClient {
+                name: interface.claim.identity.name().to_owned(),
+                devices: container.iter().map(|sibling| sibling.device.clone()).collect(),
+                namespace: interface.namespace.clone(),
+                rules: Arc::clone(&rulebook.domains[&interface.device]),
+                resolved: resolved.get(&interface.device).cloned().unwrap_or_default(),
+            });
+            let addresses = interface.claim.addresses.iter();
+            clients.extend(addresses.map(|address| (*address, Arc::clone(&client))));
+        }
     }
     clients
+}
+
+/// Returns the interfaces that have domain rules, for each container
+fn containers<'a>(interfaces: &'a [Interface], rulebook: &Rulebook) -> Vec<Vec<&'a Interface>> {
+    let has_rules = |interface: &&Interface| rulebook.domains.contains_key(&interface.device);
+    by_container(interfaces.iter().filter(has_rules))
 }
 
 fn cluster_dns(cluster: &ClusterAddresses) -> Option<(SocketAddr, String)> {

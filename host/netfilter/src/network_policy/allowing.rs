@@ -13,6 +13,9 @@ use crate::tables::rule::{
 };
 use crate::tables::{Set, Table};
 
+/// Begins the names of the sets of selectors and of domains
+const PEERS: &str = "peers";
+
 /// Source of the fields of a connection
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum View {
@@ -89,8 +92,13 @@ pub(super) fn add_members<'a>(
     }
 }
 
+/// Returns true for the name of a set from [`add_members`]
+pub(crate) fn is_set_of_peers(name: &str) -> bool {
+    name.starts_with(PEERS)
+}
+
 fn set_name(version: &Version, members: &Members) -> String {
-    format!("{}-{}", version.name("peers"), members.name)
+    format!("{}-{}", version.name(PEERS), members.name)
 }
 
 /// Returns rules that end with these statements for the allowed packets, and adds all but [`add_members`] to the table

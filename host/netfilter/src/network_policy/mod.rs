@@ -21,6 +21,7 @@ use link::Links;
 use policy::{Ipv6Rules, MemberSets, Plan, Rulebook};
 use tokio::sync::watch;
 
+pub(crate) use self::allowing::is_set_of_peers;
 pub use self::denials::{read_denials, read_log};
 use self::version::Version;
 use crate::subprocess;

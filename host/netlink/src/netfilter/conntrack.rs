@@ -175,11 +175,13 @@ impl Entries {
         })
     }
 
-    /// Returns the servers of all entries, in the calling thread's network namespace
+    /// Returns the servers of all connections that have not ended, in the calling thread's network namespace
     pub fn servers(self) -> io::Result<BTreeSet<Ipv4Addr>> {
         let mut servers = BTreeSet::new();
         self.open()?.ask(CT_GET, NLM_F_DUMP, &[], |entry| {
-            servers.extend(self.first_packet(entry).map(|packet| packet.to));
+            if !matches!(Standing::of(entry).state, Timeout::TimeWait | Timeout::Closed) {
+                servers.extend(self.first_packet(entry).map(|packet| packet.to));
+            }
         })?;
         Ok(servers)
     }

@@ -8,6 +8,7 @@ use rtnetlink::packet_core::NLM_F_APPEND;
 use super::objects::{Attributes, ChainHeader, Element, TableName, is_dormant};
 use super::uapi::*;
 use super::{NftSurvey, ReachedChain, ReachedSet, expressions};
+use crate::network_policy::is_set_of_peers;
 use crate::shortcuts::Concern;
 use crate::shortcuts::bits::Truth;
 
@@ -41,7 +42,10 @@ impl NftSurvey {
         let attributes = Attributes(attributes);
         let table = TableName::parse(family, attributes)?;
         if let Some(purpose) = self.purpose(&table) {
-            return Some(if purpose.affects_verdicts() {
+            // Rules only allow the peers in such a set, so a new one changes no verdict that a lease repeats.
+            let set = attributes.text(NFTA_SET_ELEM_LIST_SET);
+            let adds_peers = kind == NFT_MSG_NEWSETELEM && set.is_some_and(|name| is_set_of_peers(&name));
+            return Some(if purpose.affects_verdicts() && !adds_peers {
                 Concern::Verdicts
             } else {
                 Concern::None

@@ -117,6 +117,7 @@ fn act(lab: &mut Lab, launch: &Launch) -> Result<()> {
             "with {network}"
         );
     }
+    reach_from_two_networks(&client, &options).context("with an internal network")?;
     containers.push(start_in_podman(&host, &podman, &options)?);
 
     for container in &containers {
@@ -172,6 +173,24 @@ fn act(lab: &mut Lab, launch: &Launch) -> Result<()> {
         ensure!(page.ends_with(PAGE), "{page}");
     }
     host.sh("podman rm --force --time 0 --all").map(drop)
+}
+
+/// The front of a project has the internal network of its database, and one with a way out
+fn reach_from_two_networks(client: &Client, options: &[&str]) -> Result<()> {
+    client.output(&[
+        "network",
+        "create",
+        "--driver=weave",
+        "--internal",
+        "--subnet=10.40.2.0/24",
+        "back",
+    ])?;
+    let program = [IMAGE, "/probes/fetch", "www.allowed.test"];
+    client.output(&[&["create", "--name=front", "--network=back"], options, &program].concat())?;
+    client.output(&["network", "connect", "shop", "front"])?;
+    let page = client.output(&["start", "--attach", "front"])?;
+    ensure!(page.ends_with(PAGE), "{page}");
+    Ok(())
 }
 
 fn in_docker<'a>(client: &'a Client, name: &'static str) -> Programs<'a> {

@@ -225,9 +225,14 @@ impl Stage {
             };
             Ok(events.printed().lines().any(is_refusal))
         })?;
+        for number in 0..200 {
+            send_query(&self.agent.socket, self.gateway, &format!("burst{number}.test"))?;
+            receive_answer(&self.agent.socket, PATIENCE)?;
+        }
         let log = std::fs::read_to_string(self.host.log_file())?;
         ensure!(
-            log.contains("policies denied the lookup of wild.test from agent"),
+            log.contains("policies denied the lookup of wild.test from agent")
+                && log.matches("denied the lookup of burst").count() == 200,
             "{log}"
         );
         let site = self.look_up("www.allowed.test")?.to_string();
@@ -246,7 +251,7 @@ impl Stage {
                     true,
                     "default/sites lists *.wild.test",
                 ),
-                ("www.other.test", "tcp/80", false, "its lookups are refused"),
+                ("www.other.test", "tcp/80", false, "no policy of agent lists"),
                 (&site, "tcp/80", true, "for www.allowed.test"),
                 (
                     "198.18.0.9",
@@ -433,6 +438,8 @@ impl Stage {
 impl Agent {
     fn attach(lab: &mut Lab, host: &Host, name: &str, wanted: &str, gateway: Ipv4Addr) -> Result<Self> {
         let container = lab.container(name)?;
+        // As in a namespace of `ip netns add`.
+        container.namespace().ip(&["link", "set", "lo", "down"])?;
         let address = host.attach_any(&container, &[wanted, "--hostname", name, "--label=app=agent"])?[0];
         let namespace = container.namespace();
         namespace.ip(&["route", "add", "default", "via", &gateway.to_string()])?;
