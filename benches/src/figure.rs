@@ -68,6 +68,8 @@ pub enum Measure {
     Pods,
     /// Network policies in a cluster of many pods; with Open vSwitch, between two containers
     Policies,
+    /// Lookups under a policy by domain name
+    Domains,
     /// IPv6, relative to IPv4
     Ipv6,
     /// Projects that move from a failed host
@@ -100,7 +102,7 @@ impl Figure {
 
 impl Measure {
     /// All, in order of execution
-    pub const ALL: [Self; 20] = [
+    pub const ALL: [Self; 21] = [
         Self::Stream,
         Self::PacedStream,
         Self::Streams,
@@ -117,6 +119,7 @@ impl Measure {
         Self::Growth,
         Self::Pods,
         Self::Policies,
+        Self::Domains,
         Self::Ipv6,
         Self::Failover,
         Self::Moves,
@@ -142,6 +145,7 @@ impl Measure {
             Self::Growth => "a weaved beside many routes or containers",
             Self::Pods => "pods of Kubernetes",
             Self::Policies => "network policies",
+            Self::Domains => "policies by domain name",
             Self::Ipv6 => "IPv6",
             Self::Failover => "loss of a host",
             Self::Moves => "moves of addresses and routers",
@@ -162,6 +166,7 @@ impl Measure {
                 | Self::Growth
                 | Self::Pods
                 | Self::Policies
+                | Self::Domains
                 | Self::Ipv6
                 | Self::Failover
                 | Self::Moves

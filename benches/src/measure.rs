@@ -61,6 +61,7 @@ impl Lengths {
             | Measure::Growth
             | Measure::Pods
             | Measure::Policies
+            | Measure::Domains
             | Measure::Ipv6
             | Measure::Failover
             | Measure::Moves
@@ -148,6 +149,7 @@ pub fn measure_path(measure: Measure, path: &Path, lengths: &Lengths) -> Result<
         | Measure::Growth
         | Measure::Pods
         | Measure::Policies
+        | Measure::Domains
         | Measure::Ipv6
         | Measure::Failover
         | Measure::Moves

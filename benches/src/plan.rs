@@ -57,6 +57,7 @@ impl Plan {
                             | Measure::Growth
                             | Measure::Pods
                             | Measure::Policies
+                            | Measure::Domains
                             | Measure::Ipv6
                             | Measure::Failover
                             | Measure::Moves

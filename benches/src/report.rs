@@ -108,13 +108,14 @@ pub(crate) enum Part {
     Stress,
     Pods,
     Policies,
+    Domains,
     Ipv6,
     Growth,
     Networks,
 }
 
 /// All parts, in the order of the text
-const PARTS: [Part; 16] = [
+const PARTS: [Part; 17] = [
     Part::Traffic,
     Part::Paths,
     Part::Newcomers,
@@ -128,6 +129,7 @@ const PARTS: [Part; 16] = [
     Part::Stress,
     Part::Pods,
     Part::Policies,
+    Part::Domains,
     Part::Ipv6,
     Part::Growth,
     Part::Networks,
@@ -256,6 +258,8 @@ impl Report {
                 self.policy_attaches
                     .as_ref()
                     .map(crate::pods::PolicyAttaches::table),
+            ],
+            Part::Domains => vec![
                 self.domain_lookups
                     .as_ref()
                     .map(crate::pods::DomainLookups::table),
@@ -298,8 +302,8 @@ impl Report {
                 self.policies = None;
                 self.policy_costs = None;
                 self.policy_attaches = None;
-                self.domain_lookups = None;
             }
+            Part::Domains => self.domain_lookups = None,
             Part::Ipv6 => self.ipv6.clear(),
             Part::Growth => self.growth = None,
             Part::Networks => self.networks.clear(),

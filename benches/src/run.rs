@@ -100,12 +100,15 @@ pub fn run(plan: &Plan, mut log: impl FnMut(&str)) -> Result<Report> {
                 Err(error) => log(&format!("  failed: {error:#}")),
             }
         }
-        match pods::domains::measure(&mut Lab::new()?) {
-            Ok(lookups) => report.domain_lookups = Some(lookups),
-            Err(error) => log(&format!("  failed: {error:#}")),
-        }
         match pods::policy_attaches::measure(&mut Lab::new()?) {
             Ok(attaches) => report.policy_attaches = Some(attaches),
+            Err(error) => log(&format!("  failed: {error:#}")),
+        }
+    }
+    if plan.wants(Measure::Domains) && !report.machine.is_guest {
+        log(Measure::Domains.label());
+        match pods::domains::measure(&mut Lab::new()?) {
+            Ok(lookups) => report.domain_lookups = Some(lookups),
             Err(error) => log(&format!("  failed: {error:#}")),
         }
     }

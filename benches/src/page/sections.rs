@@ -81,7 +81,7 @@ pub(super) const SECTIONS: [Section; 9] = [
         heading: "Network policies",
         conditions: "Ten of the policies select both ends of the traffic. Labels and memory are measured in a real \
                      cluster of two nodes,\nin which most pods are only objects.",
-        parts: &[Part::Policies],
+        parts: &[Part::Policies, Part::Domains],
         rows: &[
             "time of a stream, relative to no policies",
             "time of a new connection, relative to no policies",
@@ -166,8 +166,7 @@ has 40 containers and tracks connections, as it would with Docker or Kubernetes.
 - Only weaved enforces policies. Its cost includes the CPU time that the traffic adds to the daemons.
 - *Unaccelerated* means without [the accelerator](paths.md#the-accelerator), as before Linux 6.1.
 - A connection in a pool makes ten requests a second, of 64 bytes unless the row has a size. With *churn*, a container
-  starts and a Service changes every second. A *blocklist* is a set of nftables whose elements expire. With
-  *new addresses*, another container gets five a second for [a listed domain](domains.md).
+  starts and a Service changes every second. A *blocklist* is a set of nftables whose elements expire.
 - The rows of iperf3 have the cost of a byte.";
 
 const PATHS: &str = "\
