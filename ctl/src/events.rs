@@ -200,7 +200,7 @@ fn denials(daemon: &Daemon, last: &mut u64) -> Vec<Event> {
     denials.into_iter().map(event).collect()
 }
 
-/// Returns the changes of policies and the refused frames and lookups after `last`, which becomes the time of the latest
+/// Returns changes of policies, and refused frames and lookups, after `last`, which becomes the time of the latest
 fn of_policies(daemon: &Daemon, last: &mut u64) -> Vec<Event> {
     let mut events = daemon.call(&routes::POLICY_EVENTS).unwrap_or_default();
     events.retain(|event| event.unix_ms > *last);

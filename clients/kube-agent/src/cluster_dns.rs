@@ -20,7 +20,7 @@ const REFRESH: Duration = Duration::from_secs(600);
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What is known of the cluster's DNS
+/// The known facts about the cluster's DNS
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct ClusterDns {
     pub(crate) server: Option<Ipv4Addr>,

@@ -117,11 +117,9 @@ impl Compilers {
             rulebook.second_macs = inputs.interfaces.iter().filter_map(second_mac).collect();
         }
 
-        let domain_clients = self.allow_domains(
-            inputs,
-            rulebook.as_mut().unwrap_or(&mut Rulebook::default()),
-            inner,
-        );
+        // Without a rulebook, no container keeps its lookups.
+        let mut no_rules = Rulebook::default();
+        let domain_clients = self.allow_domains(inputs, rulebook.as_mut().unwrap_or(&mut no_rules), inner);
 
         let last_plan = std::mem::replace(
             &mut self.plan,

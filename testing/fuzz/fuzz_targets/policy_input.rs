@@ -19,10 +19,18 @@ libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
         .map(|json| Policy::new(&json).spec);
     let egress = Spec::parse(&serde_json::json!({"policyTypes": ["Egress"]})).expect("a valid spec");
     let of_annotation = egress.with_domains(&text).ok();
-    for spec in read.into_iter().map(|entry| entry.spec).chain(lenient).chain(of_annotation) {
+    for spec in read
+        .into_iter()
+        .map(|entry| entry.spec)
+        .chain(lenient)
+        .chain(of_annotation)
+    {
         if let Some((rest, domains)) = spec.split_domains() {
             let again = rest.with_domains(&domains).map(|spec| spec.split_domains());
-            assert!(matches!(again, Ok(Some(_))), "a listing that apply refuses: {again:?}");
+            assert!(
+                matches!(again, Ok(Some(_))),
+                "a listing that apply refuses: {again:?}"
+            );
         }
         assert_eq!(Spec::parse(&spec.to_json()).as_ref(), Ok(&spec));
         let _lines = spec.pitfalls(false);

@@ -169,7 +169,7 @@ impl Lookup {
             if bytes.len() <= limit {
                 return Some(bytes);
             }
-            // musl before 1.2.4 never asks again over TCP, so as many records stay as fit. A question alone always does.
+            // musl before 1.2.4 never asks again over TCP, so as many records stay as fit. The question always fits.
             let fitting = reply
                 .answers
                 .len()

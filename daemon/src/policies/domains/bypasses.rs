@@ -1,5 +1,5 @@
-//! Containers that could get around their domain rules. Their processes tell that for every runtime, but only on request:
-//! a process drops its capabilities after its network is set up.
+//! Containers that could get around their domain rules. Their processes tell that for every runtime, but only on
+//! request: a process drops its capabilities after its network is set up.
 
 use std::collections::BTreeMap;
 use std::fs;

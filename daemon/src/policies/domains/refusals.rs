@@ -32,7 +32,7 @@ pub(super) struct Refusals {
     repeats: Option<Bucket>,
 }
 
-/// What a refusal gets
+/// The trace that a refusal leaves
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Report {
     EventAndLine,
