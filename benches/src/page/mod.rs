@@ -15,7 +15,7 @@ use serde_json::Value;
 use self::sections::SECTIONS;
 use crate::report::{Part, Report};
 use crate::table::Table;
-use crate::traffic::OF_OLDEST_KERNEL;
+use crate::traffic::{OF_OLDEST_KERNEL, shape_names};
 
 /// File with the runs, one in each line
 const RUNS: &str = "benchmarks.json";
@@ -70,7 +70,14 @@ fn add(runs: &mut Vec<Report>, new: Report) {
         .iter_mut()
         .filter(|run| kind_of_kernel(run) == kind_of_kernel(&new))
     {
-        new.parts().for_each(|(part, _text)| run.remove(part));
+        // A run of a few shapes stands beside the one that has the others.
+        let has_other_shapes = shape_names()
+            .into_iter()
+            .any(|shape| run.shape(shape).is_some() && new.shape(shape).is_none());
+        let replaced = new
+            .parts()
+            .filter(|(part, _text)| *part != Part::Traffic || !has_other_shapes);
+        replaced.for_each(|(part, _text)| run.remove(part));
     }
     runs.push(new);
     runs.retain(|run| run.parts().next().is_some());
@@ -241,7 +248,7 @@ mod tests {
     #[test]
     fn page_has_all_sections_and_shapes() {
         let runs = read(&docs().join(RUNS)).unwrap();
-        for shape in crate::traffic::shape_names() {
+        for shape in shape_names() {
             assert!(runs.iter().any(|run| run.shape(shape).is_some()), "{shape}");
         }
         assert_eq!(summary::sentences(&runs).len(), 6);

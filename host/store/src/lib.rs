@@ -288,6 +288,7 @@ impl Store {
             Slot::POLICIES,
             Slot::CLUSTER,
             Slot::LABELS,
+            Slot::RESOLVED,
             Slot::TABLE,
             Slot::ANNEXES,
         ];

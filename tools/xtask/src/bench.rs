@@ -59,13 +59,7 @@ pub(crate) struct Args {
     #[arg(long, group = "shapes", conflicts_with_all = ["quick", "kernel", "only", "measure", "with_boringtun", "scale", "svg"])]
     instructions: bool,
     /// Measure only this shape of --traffic, such as pool; `weave-bench traffic --help` lists all; can be repeated
-    #[arg(
-        long,
-        value_name = "SHAPE",
-        value_delimiter = ',',
-        requires = "shapes",
-        conflicts_with = "publish"
-    )]
+    #[arg(long, value_name = "SHAPE", value_delimiter = ',', requires = "shapes")]
     shape: Vec<String>,
     /// Put the results into docs/benchmarks.json and docs/benchmarks.md; other sections stay
     #[arg(long)]
