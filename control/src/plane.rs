@@ -311,7 +311,9 @@ impl ControlPlane {
             frame_len,
         } = heartbeat;
         self.mesh.handle_heartbeat(peer, beat.is_reply(), now);
-        self.neighbors.handle_heartbeat(peer, from, beat, frame_len, now);
+        if !self.awaits_muting(peer, now) {
+            self.neighbors.handle_heartbeat(peer, from, beat, frame_len, now);
+        }
     }
 
     /// Handles an echo that the kernel of a neighbor returned
@@ -328,8 +330,10 @@ impl ControlPlane {
             len,
         } = heartbeat;
         self.mesh.handle_heartbeat(peer, beat.is_reply(), now);
-        self.neighbors
-            .handle_sleeve_heartbeat(peer, canonical(from), beat, len, now);
+        if !self.awaits_muting(peer, now) {
+            self.neighbors
+                .handle_sleeve_heartbeat(peer, canonical(from), beat, len, now);
+        }
     }
 
     /// Handles a sleeve heartbeat that was larger than the kernel sends

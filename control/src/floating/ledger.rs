@@ -147,6 +147,12 @@ impl Ledger {
         })
     }
 
+    /// Returns true if another host still uses an address that has moved away from it
+    pub(super) fn has_stale_holder(&self, host: PeerName) -> bool {
+        let mut used = self.rivals.iter().filter(|(_address, user)| *user == host);
+        used.any(|(address, _user)| self.at(*address).is_some_and(|(_name, entry)| entry.host != host))
+    }
+
     /// Creates a reservation, or releases it if there is no address
     pub(super) fn define(
         &mut self,

@@ -43,6 +43,9 @@ const REPETITIONS: [Duration; 3] = [
     Duration::from_secs(3),
 ];
 
+/// Time that a returning host has to mute its stale holders, before it gets a path nevertheless
+const MUTING: Duration = Duration::from_secs(5);
+
 #[derive(Debug)]
 pub(crate) struct FloatingState {
     ledger: Ledger,
@@ -187,6 +190,14 @@ impl ControlPlane {
                 .push_back(Command::PublishFloating(Arc::clone(&self.floating.snapshot)));
         }
         true
+    }
+
+    /// Returns true while the heartbeats of a new neighbor must not open a path, because it has a stale holder
+    ///
+    /// One frame of that holder would attract the segments of the replacement's clients, and it would reset them.
+    pub(crate) fn awaits_muting(&self, peer: PeerName, now: Instant) -> bool {
+        let since = self.neighbors.without_path_since(peer);
+        since.is_some_and(|since| now < since + MUTING) && self.floating.ledger.has_stale_holder(peer)
     }
 
     fn floating_inputs(&self) -> Version<6> {

@@ -441,6 +441,11 @@ impl Neighbors {
         self.all.get(&peer)?.published()
     }
 
+    /// Returns the time at which a neighbor without a path has connected, or has lost its path
+    pub(crate) fn without_path_since(&self, peer: PeerName) -> Option<Instant> {
+        self.all.get(&peer)?.without_path_since()
+    }
+
     /// Returns the sleeve session of every neighbor, and the kind of its path
     pub(crate) fn sessions(&self) -> impl Iterator<Item = (PeerName, overlay::Neighbor<Arc<Session>>)> {
         self.all

@@ -343,6 +343,10 @@ impl Neighbor {
         self.published
     }
 
+    pub(super) fn without_path_since(&self) -> Option<Instant> {
+        self.published.is_none().then_some(self.path_since)
+    }
+
     /// Returns the sleeve session, and the kind of the path in use
     pub(super) fn session(&self) -> overlay::Neighbor<Arc<Session>> {
         overlay::Neighbor {

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use api::{AdvertiseRequest, ErrorKind, RouteSpec};
 use endpoints::floating::RouteTraffic;
 use gossip::Departure;
-use model::ContainerId;
+use model::{ContainerId, PathKind};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 
@@ -74,6 +74,33 @@ fn a_holder_stays_while_its_kernel_forwards_and_loses_after_its_absence() {
     world.heal();
     world.run(3 * MINUTE);
     assert_eq!(holders(&mut world), [1]);
+}
+
+#[test]
+fn a_returning_host_gets_its_paths_when_its_stale_holder_is_muted() {
+    // Time that muting takes, and time after it within which the paths are back
+    for (muting, rest) in [(ms(10), ms(600)), (ms(3000), ms(1500)), (MINUTE, ms(0))] {
+        let mut world = with_reservation();
+        claim(&mut world, 0);
+        world.run(ms(100));
+        isolate(&mut world, 0);
+        world.run(MINUTE);
+        claim(&mut world, 1);
+        world.heal();
+        world.wait("host 0 learns of the move", MINUTE, |world| {
+            let seen = world.hosts[0].plane().reservation("db");
+            seen.is_some_and(|seen| seen.host.name == world.hosts[1].name())
+        });
+
+        let without_paths = muting.min(ms(4000));
+        world.run(without_paths);
+        assert!((1..HOSTS).all(|other| world.path(0, other, None)), "{muting:?}");
+        world.run(muting - without_paths);
+        end(&mut world, 0);
+        world.wait("the paths are back", rest, |world| {
+            (1..HOSTS).all(|other| world.path(0, other, Some(PathKind::Fastdp)))
+        });
+    }
 }
 
 #[test]

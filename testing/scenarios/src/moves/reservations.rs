@@ -1,8 +1,10 @@
 //! A reserved address follows a database from host to host, and has one holder at a time.
 
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, TcpListener, UdpSocket};
+use std::thread;
+use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use lab::ipv6::IpVersion;
 use lab::requirement::Kernel;
 use lab::topology::{Container, Host, Lab};
@@ -70,7 +72,8 @@ fn act(lab: &mut Lab, wire: Wire) -> Result<()> {
     stage.refuses_second_holder().context("a second holder")?;
     stage.keeps_holder_without_state().context("a lost state")?;
     stage.leaves_cut_host().context("the move")?;
-    stage.mutes_stale_holder().context("the return")?;
+    stage.returns_under_traffic().context("the return")?;
+    stage.mutes_stale_holder().context("after the return")?;
     stage
         .outlasts_authors(&lab.container("last")?)
         .context("without the authors")
@@ -172,9 +175,38 @@ impl Stage {
         serves(&self.old, &self.clients[..1])
     }
 
-    fn mutes_stale_holder(&self) -> Result<()> {
+    /// A single frame of the stale holder would attract the segments of the clients, and it would reset them
+    fn returns_under_traffic(&self) -> Result<()> {
+        let mut connections = Vec::new();
+        for (client, source) in &self.clients[1..] {
+            let connection = Connection::wait(
+                client.namespace(),
+                ADDRESS.into(),
+                self.new.namespace(),
+                (*source).into(),
+            );
+            connections.push(connection?);
+        }
+        let (_still_listening, stale) = self.old.namespace().enter(|| {
+            let listener = TcpListener::bind((ADDRESS, OPEN_PORT))?;
+            Ok((listener, UdpSocket::bind((ADDRESS, 0))?))
+        })?;
         self.switch.heal(&self.author)?;
-        wait_code(&self.author, "reservation_lost")?;
+        thread::scope(|scope| {
+            let muting = scope.spawn(|| wait_code(&self.author, "reservation_lost"));
+            while !muting.is_finished() {
+                for connection in &connections {
+                    let client = connection.client.local_addr()?;
+                    let _unless_muted = stale.send_to(b"?", client);
+                    thread::sleep(Duration::from_millis(1));
+                    connection.exchange()?;
+                }
+            }
+            muting.join().map_err(|_panic| anyhow!("the wait has panicked"))?
+        })
+    }
+
+    fn mutes_stale_holder(&self) -> Result<()> {
         self.is_muted()?;
         self.author.kill_weaved()?;
         self.relaunch_author()?;
