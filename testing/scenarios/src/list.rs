@@ -37,7 +37,6 @@ const TIERS: &[Scenario] = &[
     trust::REMEMBERED,
     trust::BANNED,
     trust::CLAIMED,
-    trust::FLOODED,
     kernel_path::JOIN,
     kernel_path::STALLS,
     kernel_path::SOURCES,
@@ -332,6 +331,8 @@ const HOSTS: &[Scenario] = &[
 
 /// Scenarios that run only alone; the part also repeats all others that check a promised time
 const TIMED: &[Scenario] = &[
+    // Its flood keeps its pace on a busy machine, and so outruns a weaved that gets little CPU time.
+    trust::FLOODED,
     hostile::claims::SCENARIO,
     hostile::segments::SCENARIO,
     kernel_path::accelerator::DIFFERENCES,

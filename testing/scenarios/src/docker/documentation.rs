@@ -5,7 +5,7 @@
 //! running network.
 
 use std::fs;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use lab::topology::{Host, Lab};
@@ -21,7 +21,8 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
     "documentation",
     "every command of the documentation works as printed",
     act,
-);
+)
+.within(Duration::from_secs(45 * 60));
 
 /// Variable with the file names of the only pages to run, separated by commas; their output is then printed
 const SELECTED_PAGES: &str = "WEAVE_PAGES";
