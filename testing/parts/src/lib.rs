@@ -21,9 +21,9 @@ pub enum Part {
     Manifests,
     /// Further features of Docker, Docker 20.10, and a soak
     Docker,
-    /// The accelerator, policies, IPv6, and lossy or hostile underlays
+    /// The accelerator, policies, steering, IPv6, and narrow, lossy or hostile underlays
     Datapath,
-    /// Addresses, disks, firewalls, the dashboard, and the scenarios of both tiers on their other back end
+    /// Addresses, disks, firewalls, repairs, the diagnosis, and the scenarios of both tiers on their other back end
     Hosts,
     /// All promised times; it needs an idle machine
     Timed,

@@ -21,28 +21,10 @@ use crate::scenario::{Scenario, Timed};
 
 pub(crate) const SCENARIOS: &[Scenario] = &[
     fault(
-        "fault-ports-closed",
-        "UDP is blocked in both directions; VXLAN, then all traffic, in one; TCP, while the kernels still forward",
-        AnyInAll,
-        underlay::closed_ports,
-    ),
-    fault(
-        "fault-containers",
-        "lost interfaces, wrong neighbors, filters, duplicate addresses, and a flood of MAC addresses",
-        AnyInAll,
-        containers::all,
-    ),
-    fault(
         "fault-host-filters",
         "a reverse path filter drops the packets of a peer; forward chains drop by default",
         AnyInAll,
         host::filters,
-    ),
-    fault(
-        "fault-settings",
-        "wrong routes, blocked ports of the bridge, ignored echoes, wrong UDP checksums, and a clock that jumps",
-        Own,
-        settings::all,
     ),
     fault(
         "fault-joining",
@@ -92,6 +74,24 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
 
 /// Faults whose detection takes long
 pub(crate) const SLOW: &[Scenario] = &[
+    fault(
+        "fault-settings",
+        "wrong routes, blocked ports of the bridge, ignored echoes, wrong UDP checksums, and a clock that jumps",
+        Own,
+        settings::all,
+    ),
+    fault(
+        "fault-containers",
+        "lost interfaces, wrong neighbors, filters, duplicate addresses, and a flood of MAC addresses",
+        AnyInAll,
+        containers::all,
+    ),
+    fault(
+        "fault-ports-closed",
+        "UDP is blocked in both directions; VXLAN, then all traffic, in one; TCP, while the kernels still forward",
+        AnyInAll,
+        underlay::closed_ports,
+    ),
     fault(
         "fault-loss",
         "one path loses packets; stalls and restarts are no loss",
