@@ -11,6 +11,7 @@ mod orphans;
 mod restarts;
 mod states;
 
+use std::convert::Infallible;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +23,7 @@ use docker::memberships::is_user_defined;
 use docker::network::is_driver;
 use model::ContainerId;
 use serde::Deserialize;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, mpsc};
 use tokio::time::Instant;
 
 use crate::body::error_line;
@@ -44,6 +45,8 @@ const RESTORE_DELAY: Duration = Duration::from_secs(2);
 const MAX_RESTORE_DELAY: Duration = Duration::from_secs(30);
 /// Number of further attempts to inspect a container after a timeout
 const INSPECT_RETRIES: u32 = 5;
+/// Number of events that may wait for their handler; a stop of Docker causes a few for each container
+const QUEUED_EVENTS: usize = 16_384;
 /// Event filters
 const FILTERS: &str = concat!(
     r#"{"type":["container","network"],"event":["create","destroy","connect","rename","prune","#,
@@ -79,10 +82,7 @@ impl DockerWatcher {
         let mut last_error = None;
         loop {
             let ended = self.synchronize().await;
-            if self.cache.last_addresses.is_docker_ready() {
-                self.cache.owners.on_docker_stopped();
-            }
-            self.cache.last_addresses.set_docker_ready(false);
+            self.on_docker_stopped();
             match ended {
                 Ok(()) => {
                     log::info!("Docker at {} stopped", self.docker.host());
@@ -105,7 +105,7 @@ impl DockerWatcher {
     async fn synchronize(&self) -> Result<(), DockerError> {
         self.docker.agree_on_version().await?;
         // Subscribe before the first read, so that no change is missed.
-        let mut events = Events::open(&self.docker, FILTERS).await?;
+        let events = Events::open(&self.docker, FILTERS).await?;
         let info: Info = self.docker.get("/info").await?;
         self.cache.set_docker_root(info.docker_root);
         let mut security_options = info.security_options.iter().flatten();
@@ -113,13 +113,42 @@ impl DockerWatcher {
         self.policies
             .set_docker(remaps_users, self.docker.mistakes_loopback());
         self.cache.last_addresses.set_docker_ready(true);
+        let (sender, queue) = mpsc::channel(QUEUED_EVENTS);
+        tokio::select! {
+            ended = self.follow(queue) => ended,
+            never = self.read_events(events, sender) => match never {},
+        }
+    }
+
+    /// Queues the events, and notes the end of their stream at once
+    ///
+    /// If systemd holds Docker's socket, the handler of a last event waits until the next Docker has started its
+    /// containers. Their addresses depend on knowing that Docker is not ready meanwhile.
+    async fn read_events(&self, mut events: Events, queue: mpsc::Sender<Event>) -> Infallible {
+        while let Some(event) = events.next().await {
+            let _ends_with_the_receiver = queue.send(event).await;
+        }
+        self.on_docker_stopped();
+        drop(queue);
+        std::future::pending().await
+    }
+
+    fn on_docker_stopped(&self) {
+        if self.cache.last_addresses.is_docker_ready() {
+            self.cache.owners.on_docker_stopped();
+        }
+        self.cache.last_addresses.set_docker_ready(false);
+    }
+
+    /// Reads everything, and then follows the events until their queue is closed
+    async fn follow(&self, mut events: mpsc::Receiver<Event>) -> Result<(), DockerError> {
         self.load().await?;
         log::info!("synchronized with Docker at {}", self.docker.host());
         let handle_events = async {
             let (mut restore_at, mut pause) = (None, RESTORE_DELAY);
             loop {
                 tokio::select! {
-                    event = events.next() => match event {
+                    event = events.recv() => match event {
                         Some(event) => self.on_event(&event, &mut restore_at).await,
                         None => return,
                     },

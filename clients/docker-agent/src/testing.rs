@@ -43,7 +43,8 @@ pub(crate) fn mock_server(
     requests
 }
 
-async fn read_request(stream: &mut BufReader<UnixStream>) -> (String, Value) {
+/// Returns the path and the body of the next request
+pub(crate) async fn read_request(stream: &mut BufReader<UnixStream>) -> (String, Value) {
     let (mut path, mut length) = (String::new(), 0);
     loop {
         let mut line = String::new();

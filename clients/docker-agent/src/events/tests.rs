@@ -2,12 +2,13 @@ use api::DockerHost;
 use docker::create::HostnamePolicy;
 use serde_json::{Value, json};
 use tempfile::{TempDir, tempdir};
-use tokio::sync::mpsc;
+use tokio::io::{AsyncWriteExt as _, BufReader};
+use tokio::net::UnixListener;
 
 use super::*;
 use crate::dockerd::Actor;
 use crate::policy::Settings;
-use crate::testing::{in_time, mock_server};
+use crate::testing::{in_time, mock_server, read_request};
 
 fn watcher(directory: &TempDir) -> DockerWatcher {
     let weaved = crate::weaved::client(&directory.path().join("weaved.sock"));
@@ -112,6 +113,38 @@ async fn loads_existing_containers_and_releases_removed_one() {
         ("/v1/containers/forget".to_owned(), json!({"container": "c1"}))
     );
     assert!(weaved.try_recv().is_err());
+}
+
+#[tokio::test]
+async fn notices_the_stop_of_docker_while_a_request_waits_at_its_socket() {
+    let directory = tempdir().unwrap();
+    let socket = UnixListener::bind(directory.path().join("docker.sock")).unwrap();
+    let watcher = watcher(&directory);
+    let answer = async |length: usize| {
+        let mut stream = BufReader::new(socket.accept().await.unwrap().0);
+        read_request(&mut stream).await;
+        let response = format!("HTTP/1.1 200 OK\r\nContent-Length: {length}\r\n\r\n{{}}");
+        stream.write_all(response.as_bytes()).await.unwrap();
+        stream
+    };
+    let wait_for_readiness = async |is_ready: bool| {
+        while watcher.cache.last_addresses.is_docker_ready() != is_ready {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    let stopping_docker = async {
+        let _ping = answer(2).await;
+        let events = answer(1000).await;
+        let _info = answer(2).await;
+        wait_for_readiness(true).await;
+        drop(events);
+        wait_for_readiness(false).await;
+    };
+
+    tokio::select! {
+        ended = watcher.synchronize() => panic!("the stop is unnoticed until {ended:?}"),
+        () = in_time("the stop of Docker", stopping_docker) => {}
+    }
 }
 
 #[tokio::test]
