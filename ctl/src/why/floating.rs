@@ -94,24 +94,23 @@ fn follow_route(args: &WhyArgs, to: IpAddr, daemon: &Daemon) -> Result<bool> {
                 .iter()
                 .any(|address| args.from.parse() == Ok(address.ip()))
     };
-    let sender = match daemon
-        .call(&routes::CONTAINERS)?
-        .into_iter()
-        .map(ContainerRow::from)
-        .find(is_sender)
-    {
-        None => containers::of_all_hosts(daemon)?.rows.into_iter().find(is_sender),
-        local => local,
-    };
+    let local = daemon.call(&routes::CONTAINERS)?;
+    let mut senders = Vec::from_iter(local.into_iter().map(ContainerRow::from).filter(is_sender));
+    if senders.is_empty() {
+        let all = containers::of_all_hosts(daemon)?.rows;
+        senders.extend(all.into_iter().filter(is_sender));
+    }
     let query = |row: ContainerRow| {
         let from = *api::ipv4_addresses(&row.container.addresses).first()?;
         Some(RouteQuery::new(row.peer.map(|peer| peer.name), from, to))
     };
     // The host itself, or a host of an earlier release, uses no route.
-    let verdict = sender
-        .and_then(query)
-        .and_then(|query| daemon.call_with(&routes::ROUTE_VERDICT, &query).ok());
-    let way = verdict.unwrap_or_default();
+    let verdicts = senders
+        .into_iter()
+        .filter_map(query)
+        .filter_map(|query| daemon.call_with(&routes::ROUTE_VERDICT, &query).ok());
+    // A container has a row for each network, and takes the route by one of them.
+    let way = verdicts.min_by_key(|way| !way.used).unwrap_or_default();
     if !way.used {
         if let Some((route, cause)) = way.route.zip(way.cause) {
             print::notice(&clean(&format!(
