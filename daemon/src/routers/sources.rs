@@ -102,7 +102,7 @@ pub(super) fn rival(owners: &BTreeSet<Mac>, source: IpAddr, floating: &Floating)
     let owner = foreign.or_else(|| owners.first())?;
     let cure = match foreign {
         Some(_) => "choose another one, or free it and advertise the route again",
-        None => "start weaved on that router, or power it off",
+        None => "reconnect that router and start its weaved, or power it off",
     };
     Some(Rival {
         message: format!("the machine with the MAC address {owner} has the source {source}; {cure}"),
