@@ -19,3 +19,14 @@ if weavectl policy list -o json 2>/dev/null | grep -q '"weave.works/egress-domai
     echo "Release 0.5.0 allows nothing for policies that list domains. Their containers resolve no names until you" \
         "restart them." >&2
 fi
+# Earlier releases resolve the names of other hosts only as a container's name server. Without the file, a request would
+# start a Docker that was stopped.
+if [ -e /run/docker.pid ]; then
+    names=$(timeout 20 docker network ls --quiet --filter driver=weave |
+        xargs -I{} timeout 20 docker ps --all --quiet --filter network={} | sort -u |
+        xargs -r timeout 20 docker inspect --format '{{if not .HostConfig.Dns}}{{slice .Name 1}}{{end}}' | xargs)
+    if [ -n "$names" ]; then
+        echo "Under an earlier release, these containers resolve no names of other hosts until you create them again:" \
+            "$names" >&2
+    fi
+fi
