@@ -61,9 +61,9 @@ pub(crate) struct Offer {
     pub(super) fault: Option<String>,
     /// Another machine has the source; that is no reason for a failover, since the next router would find the same
     pub(super) obstacle: Option<String>,
-    /// That machine is no router, so the source stays its own until an administrator advertises the route again
+    /// That machine, if it is no router; the source stays its own until an administrator advertises the route again
     #[serde(default, skip_serializing_if = "is_default")]
-    pub(super) is_barred: bool,
+    pub(super) barred_by: Option<Mac>,
     /// The MAC address of the device, if the source floats
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) mac: Option<Mac>,
@@ -161,6 +161,14 @@ impl Offers {
                 .collect();
         }
         self.version += u64::from(has_routes || has_selections || has_receipts);
+    }
+
+    /// Returns true if a machine that is no router has had the source of an offer
+    ///
+    /// A router that was removed while it still ran is taken for such a machine, but only until it returns.
+    pub(super) fn is_barred(&self, offer: &Offer) -> bool {
+        let is_router = |mac| self.all().any(|(_host, other)| other.mac == Some(mac));
+        offer.barred_by.is_some_and(|mac| !is_router(mac))
     }
 
     /// Returns the offers of all routers and routes

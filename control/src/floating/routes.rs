@@ -37,8 +37,8 @@ pub struct RouterReport {
     pub serials: Option<BTreeMap<PeerName, u64>>,
     /// The routes whose source another machine has, each with a message
     pub obstacles: BTreeMap<String, String>,
-    /// The routes among these where that machine is no router
-    pub barred: BTreeSet<String>,
+    /// The routes among these where that machine is no router, each with its MAC address
+    pub barred: BTreeMap<String, Mac>,
     /// The MAC addresses of the devices toward the prefixes
     pub macs: BTreeMap<IfName, Mac>,
 }
@@ -128,7 +128,7 @@ impl ControlPlane {
             is_leaving: false,
             fault: None,
             obstacle: None,
-            is_barred: false,
+            barred_by: None,
             mac: None,
             replies: Replies::Expected,
             restarts: 0,
@@ -212,6 +212,11 @@ impl ControlPlane {
 
     /// Tells the other hosts which routes of this one work, and for which of their containers
     pub fn report_router(&mut self, report: RouterReport) -> Result<(), ApiError> {
+        let offers = &self.floating.offers;
+        let barred = offers
+            .all()
+            .filter(|(host, offer)| *host == self.config.name && offers.is_barred(offer));
+        let barred = BTreeSet::from_iter(barred.map(|(_host, offer)| offer.id()));
         self.change_offers(|own| {
             for (id, fault) in report.faults {
                 if let Some(offer) = own.get_mut(&id) {
@@ -222,9 +227,9 @@ impl ControlPlane {
                         .get(&offer.device)
                         .copied()
                         .filter(|_mac| offer.floats);
-                    if !offer.is_barred {
+                    if !barred.contains(&id) {
                         offer.obstacle = report.obstacles.get(&id).cloned();
-                        offer.is_barred = report.barred.contains(&id);
+                        offer.barred_by = report.barred.get(&id).copied();
                     }
                 }
             }

@@ -100,8 +100,9 @@ impl ControlPlane {
             .map(|(host, offer)| self.router(*host, offer, holder))
             .collect();
         listed.active = listed.active_router().map(|router| router.host.clone());
-        let is_barred =
-            |(_host, offer): (PeerName, &Offer)| offer.is_barred && offer.spec.source == first.spec.source;
+        let is_barred = |(_host, offer): (PeerName, &Offer)| {
+            offer.spec.source == first.spec.source && state.offers.is_barred(offer)
+        };
         let mut route = AdvertisedRoute {
             router_addresses: offers.values().map(|offer| offer.address).collect(),
             own: listed

@@ -1,13 +1,13 @@
 //! Reservations and the election of routers, on whole control planes.
 
 use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::time::{Duration, Instant};
 
 use api::{AdvertiseRequest, ErrorKind, RouteSpec};
 use endpoints::floating::RouteTraffic;
 use gossip::Departure;
-use model::{ContainerId, PathKind};
+use model::{ContainerId, Mac, PathKind};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 
@@ -240,6 +240,33 @@ fn a_claim_that_is_not_stored_names_its_address() {
 }
 
 #[test]
+fn a_source_is_barred_only_while_the_machine_that_had_it_is_no_router() {
+    let mut world = with_reservation();
+    let [first, second] = [1, 2].map(Mac::from_bits);
+    let report = |world: &mut World, host: usize, mac: Mac, rival: Option<Mac>| {
+        act(world, host, |plane, now| {
+            let id = plane.floating(now).routes[0].id.clone();
+            let report = RouterReport {
+                faults: [(id.clone(), None)].into(),
+                barred: BTreeMap::from_iter(rival.map(|rival| (id, rival))),
+                macs: [("eth1".parse().unwrap(), mac)].into(),
+                ..RouterReport::default()
+            };
+            plane.report_router(report).unwrap();
+        });
+        world.run(ms(100));
+        act(world, 0, ControlPlane::floating).routes[0].is_barred
+    };
+    let source = Some([192, 0, 2, 100].into());
+    advertise_from(&mut world, 0, 0, source);
+
+    assert!(report(&mut world, 0, first, Some(second)));
+    assert!(report(&mut world, 0, first, None), "that machine reboots");
+    advertise_from(&mut world, 1, 0, source);
+    assert!(!report(&mut world, 1, second, None), "it is a router");
+}
+
+#[test]
 fn routers_without_replies_hand_over_once_whatever_their_priorities() {
     let mut world = with_reservation();
     advertise(&mut world, 0, 1);
@@ -468,13 +495,21 @@ fn isolate(world: &mut World, host: usize) {
 }
 
 fn advertise(world: &mut World, host: usize, priority: u16) {
+    advertise_from(world, host, priority, None);
+}
+
+fn advertise_from(world: &mut World, host: usize, priority: u16, source: Option<IpAddr>) {
     let mut spec = RouteSpec::new("198.51.100.0/24".parse().unwrap());
     spec.priority = priority;
+    spec.source = source;
+    spec.selector = source.map_or(spec.selector, |_source| {
+        [("app".to_owned(), "web".to_owned())].into()
+    });
     let spare = Ipv4Addr::new(10, 32, 9, host.try_into().unwrap());
     act(world, host, |plane, now| {
         let uplink = Uplink {
             device: "eth1".parse().unwrap(),
-            floats: false,
+            floats: source.is_some(),
             address: spare,
             spare,
         };

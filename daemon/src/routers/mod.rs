@@ -374,7 +374,7 @@ async fn free_sources(
         match owners.map(|owners| sources::rival(&owners, source, &view.floating)) {
             Ok(None) => drop(free.insert(source)),
             Ok(Some(rival)) => {
-                report.barred.extend(rival.is_foreign.then(|| id.clone()));
+                report.barred.extend(rival.foreign.map(|mac| (id.clone(), mac)));
                 report.obstacles.insert(id.clone(), rival.message);
             }
             Err(failure) => drop(report.obstacles.insert(id.clone(), failure)),

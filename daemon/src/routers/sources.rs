@@ -27,8 +27,8 @@ pub(super) enum Step {
 #[derive(Debug)]
 pub(super) struct Rival {
     pub(super) message: String,
-    /// It is no router, as the one on the other side of a partition would be
-    pub(super) is_foreign: bool,
+    /// Its MAC address, unless it is a router, as the one on the other side of a partition would be
+    pub(super) foreign: Option<Mac>,
 }
 
 impl Routers {
@@ -46,7 +46,7 @@ impl Routers {
         let earlier = refused.remove(&source).unwrap_or_default();
         // weave-kube repeats its request, and would get the address as soon as that machine reboots.
         let owners = if is_managed { &owners | &earlier } else { owners };
-        match rival(&owners, source, &self.namespaces.floating()).filter(|rival| rival.is_foreign) {
+        match rival(&owners, source, &self.namespaces.floating()).filter(|rival| rival.foreign.is_some()) {
             Some(rival) => {
                 refused.insert(source, owners);
                 Err(ApiError::new(ErrorKind::Conflict, rival.message))
@@ -106,6 +106,6 @@ pub(super) fn rival(owners: &BTreeSet<Mac>, source: IpAddr, floating: &Floating)
     };
     Some(Rival {
         message: format!("the machine with the MAC address {owner} has the source {source}; {cure}"),
-        is_foreign: foreign.is_some(),
+        foreign: foreign.copied(),
     })
 }

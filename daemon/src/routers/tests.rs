@@ -96,7 +96,7 @@ fn only_a_router_of_that_source_may_have_it() {
         floating.routes.retain(|_route| is_shared);
         floating.router_macs = knows_macs.then(|| [router].into());
         let rival = sources::rival(&owners.iter().copied().collect(), SOURCE, &floating);
-        assert_eq!(rival.map(|rival| rival.is_foreign), is_foreign, "{case}");
+        assert_eq!(rival.map(|rival| rival.foreign.is_some()), is_foreign, "{case}");
     }
 }
 
