@@ -228,6 +228,11 @@ impl Attachments {
         let name = request.dns.then(|| request.name.or_else(own_name)).flatten();
         let (id, guard) = self.lock_in(&reference, id).await;
         self.handle(&id, Event::Attach).await?;
+        // The sockets of a name server can keep the namespace of the container's last run, and so its interface.
+        let has_ended = |record: &Record| record.location.is_some() && !is_running(record);
+        if let Some(ended) = self.record(&id).filter(has_ended) {
+            self.delete_interface(&id, Some(&ended)).await?;
+        }
         let allocation = self.allocate(&id, &request.addresses).await?;
         let granted = allocation.addresses.to_vec();
         let mut record = self.record(&id).unwrap_or_else(|| Record::new(id.clone()));

@@ -61,7 +61,11 @@ impl Attachments {
     }
 
     /// Deletes an interface, if it exists, wherever its other end is
-    async fn delete_interface(&self, id: &InterfaceId, record: Option<&Record>) -> Result<(), ApiError> {
+    pub(super) async fn delete_interface(
+        &self,
+        id: &InterfaceId,
+        record: Option<&Record>,
+    ) -> Result<(), ApiError> {
         let host_if = record.map_or_else(|| id.host_end(), |record| record.host_if.clone());
         match (self.0.links.delete(&host_if).await, record) {
             (Ok(_existed), Some(_)) => log::info!("container {id} has left"),

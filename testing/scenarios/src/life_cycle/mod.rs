@@ -54,7 +54,7 @@ const LONG_TIME: Duration = Duration::from_secs(12 * 60);
 const LONG_LENGTH: usize = 60;
 
 /// Lists of steps that have failed once
-const REGRESSIONS: [&str; 6] = [
+const REGRESSIONS: [&str; 7] = [
     "power-off host1; damage-state host1; power-on host1",
     "start box1 host1 project db active; stop-weaved host1; crash box1; start-weaved host1",
     "start box1 host1 driver db active; stop-weaved host1; remove box1; start-weaved host1",
@@ -64,6 +64,8 @@ const REGRESSIONS: [&str; 6] = [
      apply-policy host2 job ingress web low-port",
     "start box1 host1 driver web active; lose-state host1; advertise host2; advertise host1; power-off host3; \
      damage-state host3; power-on host3; cut-off host1; follow-advice host1; reconnect host1",
+    "start box1 host2 attach web active; apply-policy host3 web egress web and-site; restart box1; restart box1; \
+     restart box1",
 ];
 
 /// Seconds after which the search for a shorter list starts no further run
