@@ -17,6 +17,7 @@ use super::workloads::{Workloads, describe_pods, only_open_port};
 use super::{ATTEMPT, OPEN_PORT, Wire, ctl, eventually, wait_code, wait_listed};
 use crate::policies::{apply, policy};
 use crate::scenario::Scenario;
+use crate::why::wait_why;
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "docker-egress-nginx",
@@ -83,6 +84,7 @@ fn act(lab: &mut Lab, wire: Wire) -> Result<()> {
             .try_for_each(|name| eventually(&format!("nginx admits {name}"), || visit(name)).map(drop))
     };
     all_admitted()?;
+    explains_route_beside_internal_network(&docker, &worker, address)?;
     for router in [&router1, &router2] {
         admits_only_selected(lab, router, address)?;
     }
@@ -152,6 +154,22 @@ fn start_containers(docker: &Docker, nginx: Ipv4Addr) -> Result<()> {
         client.output(&[
             "run", "--detach", "--name", name, network, SELECTED, IMAGE, "sh", "-c", &script,
         ])?;
+    }
+    Ok(())
+}
+
+/// `why` names the router of a container that is on an internal network too, whichever network it joined first
+fn explains_route_beside_internal_network(docker: &Docker, worker: &Host, nginx: Ipv4Addr) -> Result<()> {
+    let client = docker.proxied();
+    client.output(&["network", "create", "--driver=weave", "--internal", "back"])?;
+    for (name, first, second) in [("inward", "back", "weave"), ("outward", "weave", "back")] {
+        let start = ["run", "--detach", "--name", name, "--network", first, SELECTED];
+        client.output(&[&start[..], &[IMAGE, "sleep", "1000000"]].concat())?;
+        client.output(&["network", "connect", second, name])?;
+        wait_why(worker, &format!("{name} {nginx}"), |why| {
+            why.stdout.contains("router1")
+        })?;
+        client.output(&["rm", "--force", name])?;
     }
     Ok(())
 }

@@ -185,12 +185,13 @@ impl Computer {
         self.run(&[&["apt-get", "--yes"], words].concat())
     }
 
-    /// Installs a package over the present one, under a ping from another host
-    fn upgrade(&self, other: &Self, package: &str) -> Result<()> {
+    /// Installs a package over the present one, under a ping from another host; returns what apt has printed
+    fn upgrade(&self, other: &Self, package: &str) -> Result<String> {
         let ping = other.site.pinging(&self.site, Duration::from_millis(10))?;
         ping.wait_answers(20, MEETING)?;
         let old = Unit::of(&self.machine)?;
-        self.apt(&["install", "--reinstall", "--allow-downgrades", package])?;
+        let install = format!("apt-get --yes install --reinstall --allow-downgrades {package} 2>&1");
+        let printed = self.run(&["sh", "-c", &install])?;
         let new = Unit::of(&self.machine)?;
         ensure!(
             new.is_running() && new.pid != old.pid,
@@ -201,7 +202,7 @@ impl Computer {
         let pings = ping.finish()?;
         println!("{package}: {} of {} packets lost", pings.lost(), pings.sent);
         pings.all_answered()?;
-        Ok(())
+        Ok(printed)
     }
 
     /// An upgrade obeys `policy-rc.d`, and does not start a stopped weaved

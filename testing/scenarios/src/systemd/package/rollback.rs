@@ -3,6 +3,7 @@
 use std::fs;
 
 use anyhow::{Result, bail, ensure};
+use lab::docker::IMAGE;
 use lab::download::downloaded;
 use lab::requirement::{Kernel, Skip};
 use lab::topology::Lab;
@@ -74,28 +75,44 @@ fn act(lab: &mut Lab, Release { version, .. }: Release) -> Result<()> {
     }
     reach_each_other(&computers)?;
 
-    for (computer, other, package) in [
-        (returning, staying, CURRENT),
-        (staying, returning, CURRENT),
-        (returning, staying, released),
-    ] {
-        if package.version == releases::V0_5_0.version {
-            // The package has to remove what that release refuses.
-            computer
-                .machine
-                .sh("echo WEAVE_STEERING=requests >>/etc/weave/weave.conf")?;
-            computer.run(&["weavectl", "restart", "--accelerator-nics=off"])?;
-            reach_each_other(&computers)?;
-        }
-        computer.upgrade(other, package.file)?;
-        runs(computer, &package)?;
+    for (computer, other) in [(returning, staying), (staying, returning)] {
+        computer.upgrade(other, CURRENT.file)?;
+        runs(computer, &CURRENT)?;
         reach_each_other(&computers)?;
     }
+    if version == releases::V0_5_0.version {
+        // The package has to remove what that release refuses.
+        returning
+            .machine
+            .sh("echo WEAVE_STEERING=requests >>/etc/weave/weave.conf")?;
+        returning.run(&["weavectl", "restart", "--accelerator-nics=off"])?;
+        reach_each_other(&computers)?;
+    }
+    go_back(returning, staying, &released)?;
+    reach_each_other(&computers)?;
 
     for (computer, before) in computers.iter().zip(&before) {
         computer.run(&["docker", "rm", "--force", &computer.container()])?;
         computer.purge(before)?;
     }
+    Ok(())
+}
+
+/// Installs the released package, which has to name the container that needs this version for its lookups
+fn go_back(computer: &Computer, other: &Computer, released: &Package) -> Result<()> {
+    let create = format!(
+        "docker network create --driver=weave --internal shop && docker create --name=newer --network=shop {IMAGE} true"
+    );
+    computer.machine.sh(&create)?;
+    let printed = computer.upgrade(other, released.file)?;
+    ensure!(
+        printed
+            .lines()
+            .any(|line| line.ends_with("create them again: newer")),
+        "the way back does not name that container, and only that one: {printed}"
+    );
+    runs(computer, released)?;
+    computer.machine.sh("docker rm newer && docker network rm shop")?;
     Ok(())
 }
 
