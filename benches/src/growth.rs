@@ -11,12 +11,11 @@ use std::time::Duration;
 use anyhow::{Result, anyhow};
 use api::{AttachRequest, routes};
 use api_client::Client;
-use lab::requirement::is_guest;
+use lab::requirement::{allow_open_files, is_guest};
 use lab::topology::{ETHERNET, Host, Lab};
 use lab::wait::scaled;
 use lab::weave::Launch;
 use nix::sched::{CloneFlags, unshare};
-use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::time::clock_getcpuclockid;
 use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
@@ -110,8 +109,7 @@ fn peak_mb(host: &Host) -> Result<f64> {
 }
 
 fn with_containers(lab: &mut Lab) -> Result<[Series; 2]> {
-    let (_soft, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
-    setrlimit(Resource::RLIMIT_NOFILE, hard, hard)?;
+    allow_open_files(4096)?;
     let hosts = two_hosts(lab)?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()

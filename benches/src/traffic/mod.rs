@@ -20,8 +20,7 @@ use std::io::Read as _;
 
 use anyhow::{Context as _, Result};
 use lab::command::run_here;
-use lab::requirement::{Skip, is_guest};
-use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use lab::requirement::{Skip, allow_open_files, is_guest};
 
 pub use self::costs::ShapeCosts;
 pub(crate) use self::costs::{skipped_rival, table};
@@ -145,10 +144,7 @@ fn create_unless_skipped(
 }
 
 fn prepare_machine() -> Result<()> {
-    let (_soft, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
-    let files = hard.max(OPEN_FILES);
-    setrlimit(Resource::RLIMIT_NOFILE, files, files)
-        .with_context(|| format!("cannot allow {files} open files"))?;
+    allow_open_files(OPEN_FILES)?;
     // Until a new guest has gathered entropy, the random numbers of each connection cost many times as much.
     File::open("/dev/random")?.read_exact(&mut [0])?;
     // Flannel requires it, and a kernel does not load it on demand.

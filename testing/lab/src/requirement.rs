@@ -2,6 +2,9 @@
 
 use std::fmt;
 
+use anyhow::{Context as _, Result};
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
+
 use crate::backend::Backend;
 use crate::judge::ovs;
 
@@ -92,6 +95,16 @@ impl fmt::Display for Skip {
 }
 
 impl std::error::Error for Skip {}
+
+/// Raises this process's limit of open files to the hard limit, or to `at_least` if that is higher
+///
+/// A guest starts with the kernel's own limits: 1,024, and a hard one of 4,096.
+pub fn allow_open_files(at_least: u64) -> Result<()> {
+    let (_soft, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
+    let files = hard.max(at_least);
+    setrlimit(Resource::RLIMIT_NOFILE, files, files)
+        .with_context(|| format!("cannot allow {files} open files"))
+}
 
 #[cfg(test)]
 mod tests {

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use lab::backend::Backend;
+use lab::requirement::allow_open_files;
 use lab::topology::Lab;
 use lab::wait::scaled;
 
@@ -24,6 +25,9 @@ const PAUSE: Duration = Duration::from_millis(200);
 
 /// Time after which a check could outlast the five minutes for which peers keep a host without weaved
 const STOP_GRACE: Duration = Duration::from_secs(150);
+
+/// This process has both ends of old and new connections between all pairs; nine containers need more than 1,024
+const OPEN_FILES: u64 = 4096;
 
 /// Number of symptoms that a failure prints
 const PRINTED_SYMPTOMS: usize = 12;
@@ -63,6 +67,7 @@ pub(crate) struct Walk<'lab> {
 impl<'lab> Walk<'lab> {
     /// Creates the hosts for these steps in an empty lab
     pub(crate) fn create(lab: &'lab mut Lab, steps: &[Step], rules: Rules) -> Result<Self> {
+        allow_open_files(OPEN_FILES)?;
         Ok(Self {
             rules,
             model: Model::new(),

@@ -7,9 +7,9 @@ use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
 use lab::ordinary;
+use lab::requirement::allow_open_files;
 use lab::topology::{Host, Lab};
 use lab::wait::{PATIENCE, wait_until};
-use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
 use super::stage::{Part, needs_accelerator};
 use super::ways::start_counting;
@@ -34,9 +34,7 @@ const SKIPPED_PERCENT: u64 = 75;
 const ALL_PORTS_PERCENT: u64 = 90;
 
 pub(super) fn act(lab: &mut Lab) -> Result<()> {
-    let (_soft, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
-    let files = hard.max((CONTAINERS * SOCKETS + 2000) as u64);
-    setrlimit(Resource::RLIMIT_NOFILE, files, files)?;
+    allow_open_files((CONTAINERS * SOCKETS + 2000) as u64)?;
     let [near, far] = &ordinary::mesh(lab, ["near", "far"])?;
     needs_accelerator(&near.host)?;
     start_counting(&near.host)?;

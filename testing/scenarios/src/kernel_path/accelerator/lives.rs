@@ -8,11 +8,10 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use lab::judge::nft;
 use lab::parallel::at_once;
-use lab::requirement::is_guest;
+use lab::requirement::{allow_open_files, is_guest};
 use lab::topology::{Container, Lab};
 use lab::wait::{Look, PATIENCE, wait_for};
 use nix::libc;
-use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::socket::setsockopt;
 use nix::sys::socket::sockopt::TcpRepair;
 use rand::rngs::StdRng;
@@ -79,8 +78,7 @@ enum End {
 type Entries = BTreeMap<u16, (String, u32)>;
 
 pub(super) fn act(lab: &mut Lab) -> Result<()> {
-    let (_soft, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
-    setrlimit(Resource::RLIMIT_NOFILE, hard, hard)?;
+    allow_open_files(4096)?;
     let stages = [Stage::create(lab, true)?, Stage::create(lab, false)?];
     let lives = draw(if is_guest() { 300 } else { 2000 });
     let runs = at_once(&[0, 1], |index| stages[*index].live(&lives))?;
