@@ -55,8 +55,8 @@ jobs:
     runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@v4
-      - run: rustup toolchain install 1.91 --profile minimal
-      - run: cargo +1.91 check --workspace --locked
+      - run: rustup toolchain install 1.100 --profile minimal
+      - run: cargo +1.100 check --workspace --locked
 
   aarch64:
     name: Check for aarch64

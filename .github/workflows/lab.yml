@@ -25,7 +25,7 @@ jobs:
       WEAVE_LAB_CACHE: /var/cache/weave-lab
     container:
       # An exact version, because each new clippy has new lints
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       options: --privileged
     steps:
       - uses: actions/checkout@v4
@@ -40,6 +40,9 @@ jobs:
           key: lab-${{ inputs.part }}${{ inputs.ubuntu-mirror && 'ubuntu' }}-${{ hashFiles('Cargo.toml', 'Cargo.lock', 'tools/xtask/src/guest/lab_kernel/*', 'tools/xtask/src/previous.rs', 'testing/releases/src/lib.rs') }}
           restore-keys: lab--
       - run: rustup component add clippy rustfmt
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 26
       - if: inputs.ubuntu-mirror != ''
         run: cargo xtask test --ubuntu
       - if: inputs.part == '' && inputs.ubuntu-mirror == ''

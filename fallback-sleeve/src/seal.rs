@@ -110,7 +110,7 @@ impl Sealer {
             return Ok(self.next.fetch_add(count, Ordering::Relaxed));
         };
         let take = |next: u64| next.checked_add(count).filter(|end| *end <= limit);
-        let taken = self.next.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take);
+        let taken = self.next.try_update(Ordering::Relaxed, Ordering::Relaxed, take);
         taken.map_err(|_unchanged| SealError::Exhausted)
     }
 

@@ -193,7 +193,7 @@ type NamedAddress<'a> = (Ipv4Addr, &'a HostName);
 #[derive(Debug, Clone, Default)]
 struct Node {
     /// In ascending order; nearly every name has one or two
-    addresses: SmallVec<[(Ipv4Addr, u32); 2]>,
+    addresses: SmallVec<(Ipv4Addr, u32), 2>,
     /// Number of entries with names below this one
     below: u32,
 }

@@ -279,10 +279,9 @@ impl World {
 
     /// Checks that all honest peers have the current entries of each honest peer, which can still change them
     fn check_convergence(&mut self) {
-        for n in 0..HONEST {
+        for (n, honest) in self.honest.iter_mut().enumerate() {
             let last = Ipv4Addr::new(10, 32, n as u8, 99);
             let container = "end".parse().unwrap();
-            let honest = &mut self.honest[n];
             assert!(honest.names.add("end", container, last).unwrap());
             honest.current.insert(("end.weave.local".to_owned(), last), 1);
         }

@@ -137,14 +137,8 @@ impl MegaflowStats {
 
 /// Decodes the first `N` fields of a structure of `u64`s; newer kernels may append fields
 pub(crate) fn u64s<const N: usize>(value: &[u8]) -> Option<[u64; N]> {
-    let mut words = value
-        .chunks_exact(8)
-        .filter_map(|c| c.try_into().ok().map(u64::from_ne_bytes));
-    let mut out = [0; N];
-    for word in &mut out {
-        *word = words.next()?;
-    }
-    Some(out)
+    let (words, _rest) = value.as_chunks();
+    Some(words.first_chunk()?.map(u64::from_ne_bytes))
 }
 
 pub(crate) fn bytes<const N: usize>(words: [u64; N]) -> Vec<u8> {
@@ -152,10 +146,8 @@ pub(crate) fn bytes<const N: usize>(words: [u64; N]) -> Vec<u8> {
 }
 
 pub(crate) fn u32s(value: &[u8]) -> Vec<u32> {
-    value
-        .chunks_exact(4)
-        .filter_map(|c| c.try_into().ok().map(u32::from_ne_bytes))
-        .collect()
+    let (words, _rest) = value.as_chunks();
+    words.iter().copied().map(u32::from_ne_bytes).collect()
 }
 
 #[cfg(test)]

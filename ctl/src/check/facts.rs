@@ -272,8 +272,9 @@ pub(super) fn flag(path: &str) -> Option<bool> {
 fn counter(file: &str, group: &str, name: &str) -> u64 {
     let text = fs::read_to_string(file).unwrap_or_default();
     let lines: Vec<&str> = text.lines().filter(|line| line.starts_with(group)).collect();
-    let mut pairs = lines.chunks_exact(2).flat_map(|pair| {
-        let [names, values] = [pair[0], pair[1]].map(str::split_whitespace);
+    let (tables, _rest) = lines.as_chunks();
+    let mut pairs = tables.iter().flat_map(|table| {
+        let [names, values] = table.map(str::split_whitespace);
         names.zip(values)
     });
     let found = pairs.find(|(found, _value)| *found == name);

@@ -35,8 +35,7 @@ fn disturb(seed: u64) -> World {
     let mut world = World::new(seed, count);
     let password = world.rng.random_bool(0.5).then_some(1);
     let cramped = world.rng.random_bool(0.3);
-    for id in 0..count {
-        let host = &mut world.hosts[id];
+    for (id, host) in world.hosts[..count].iter_mut().enumerate() {
         host.password = password;
         // Targets form a line; discovery finds the other peers.
         host.targets = if id == 0 { vec![] } else { vec![id - 1] };

@@ -2,8 +2,8 @@
 
 use std::io;
 
-use rtnetlink::packet_core::{NLM_F_DUMP, NetlinkSerializable};
-use rtnetlink::sys::protocols::NETLINK_ROUTE;
+use netlink_packet_core::{NLM_F_DUMP, NetlinkSerializable};
+use netlink_sys::protocols::NETLINK_ROUTE;
 
 use crate::messages::attribute;
 use crate::requests::Requests;

@@ -1,6 +1,6 @@
 //! Messages of a netlink datagram (netlink(7)).
 
-use rtnetlink::packet_core::{NLA_HEADER_SIZE, NlasIterator};
+use netlink_packet_core::{NLA_HEADER_SIZE, NlasIterator};
 
 /// Iterator over the remaining messages of a datagram
 #[derive(Debug, Clone)]

@@ -5,13 +5,13 @@
 
 use std::io;
 
+use netlink_packet_core::{
+    NLM_F_ECHO, NLM_F_REQUEST, NLMSG_DONE, NLMSG_ERROR, NetlinkBuffer, NetlinkSerializable,
+};
+use netlink_sys::{Socket, SocketAddr};
 use nix::errno::Errno;
 use nix::sys::socket::{setsockopt, sockopt};
 use nix::sys::time::TimeVal;
-use rtnetlink::packet_core::{
-    NLM_F_ECHO, NLM_F_REQUEST, NLMSG_DONE, NLMSG_ERROR, NetlinkBuffer, NetlinkSerializable,
-};
-use rtnetlink::sys::{Socket, SocketAddr};
 
 use crate::messages::{HEADER, Message, Messages, Truncated};
 
@@ -108,7 +108,7 @@ impl Requests {
         request: &impl NetlinkSerializable,
         each: impl FnMut(Message<'_>),
     ) -> Result<(), RequestError> {
-        self.send(request, rtnetlink::packet_core::NLM_F_DUMP)?;
+        self.send(request, netlink_packet_core::NLM_F_DUMP)?;
         self.receive(Until::Replies(0), each).map(drop)
     }
 
@@ -121,7 +121,7 @@ impl Requests {
     ) -> Result<(), RequestError> {
         // The kernel fills datagrams to the size of the buffer, and prepares one more than is read.
         self.buffer = Vec::with_capacity(SHORT_DATAGRAM);
-        self.send(request, rtnetlink::packet_core::NLM_F_DUMP)?;
+        self.send(request, netlink_packet_core::NLM_F_DUMP)?;
         self.receive(Until::Replies(count), each).map(drop)
     }
 

@@ -45,7 +45,7 @@ fn panic_ends_the_process_with_its_message() {
     let forever = Duration::from_secs(3600);
     match std::env::var(ROLE).as_deref() {
         Ok("thread") => {
-            run(&log_options(), 1, async move {
+            let _unreached = run(&log_options(), 1, async move {
                 std::thread::Builder::new()
                     .name("packets".to_owned())
                     .spawn(|| panic!("lost {} frames", 7))?;
@@ -54,14 +54,14 @@ fn panic_ends_the_process_with_its_message() {
             });
         }
         Ok("task") => {
-            run(&log_options(), 1, async move {
+            let _unreached = run(&log_options(), 1, async move {
                 tokio::spawn(async { panic!("two\nlines") });
                 tokio::time::sleep(forever).await;
                 Ok(())
             });
         }
         Ok("blocking") => {
-            run(&log_options(), 1, async move {
+            let _unreached = run(&log_options(), 1, async move {
                 tokio::task::spawn_blocking(|| std::panic::panic_any(5));
                 tokio::time::sleep(forever).await;
                 Ok(())

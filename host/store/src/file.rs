@@ -10,7 +10,8 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use api::StoreReason;
-use redb::Database;
+use redb::backends::FileBackend;
+use redb::{Database, DatabaseError};
 use zeroize::Zeroizing;
 
 use super::directory::{Directory, is_same_file};
@@ -85,12 +86,8 @@ impl StateFile {
                 Err(error) => return Err(self.unopened(&error)),
             },
         };
-        // redb takes the same lock, so no other process writes during the check.
-        match file.try_lock() {
-            Ok(()) => {}
-            Err(fs::TryLockError::WouldBlock) => return Err(self.directory.in_use()),
-            Err(fs::TryLockError::Error(error)) => return Err(self.unopened(&error)),
-        }
+        // Every release takes this lock, so no other process writes during the check.
+        self.lock(&file)?;
         let mut bytes = Zeroizing::new(Vec::new());
         let read = file.read_to_end(&mut bytes).and_then(|_len| file.metadata());
         let metadata = read.map_err(|error| self.unopened(&error))?;
@@ -254,14 +251,24 @@ impl StateFile {
     }
 
     fn database(&self, file: &File) -> Result<Database, StoreError> {
-        let file = file.try_clone().map_err(|error| self.unopened(&error))?;
-        let database = Database::builder().set_cache_size(CACHE_SIZE).create_file(file);
-        database.map_err(
-            |error| match matches!(error, redb::DatabaseError::DatabaseAlreadyOpen) {
+        let backend = FileBackend::new(file.try_clone().map_err(|error| self.unopened(&error))?);
+        let database = Database::builder()
+            .set_cache_size(CACHE_SIZE)
+            .create_with_backend(backend)
+            .map_err(|error| match is_in_use(&error) {
                 true => self.directory.in_use(),
                 false => self.failure(&error.into()),
-            },
-        )
+            })?;
+        // redb locks byte ranges. It tests the lock of the whole file by taking and releasing it, which ends ours.
+        self.lock(file)?;
+        Ok(database)
+    }
+
+    fn lock(&self, file: &File) -> Result<(), StoreError> {
+        file.try_lock().map_err(|error| match error {
+            fs::TryLockError::WouldBlock => self.directory.in_use(),
+            fs::TryLockError::Error(error) => self.unopened(&error),
+        })
     }
 
     fn unopened(&self, error: &io::Error) -> StoreError {
@@ -302,6 +309,13 @@ impl Open {
             left_as,
         }
     }
+}
+
+const fn is_in_use(error: &DatabaseError) -> bool {
+    matches!(
+        error,
+        DatabaseError::DatabaseAlreadyOpen | DatabaseError::LockProtocolMismatch
+    )
 }
 
 const fn is_of_the_disk(error: &redb::Error) -> bool {

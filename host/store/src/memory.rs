@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::{PoisonError, RwLock};
 
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 use zeroize::Zeroizing;
 
 /// Copy with the interface that redb needs
@@ -29,18 +29,18 @@ fn range(offset: u64, len: usize) -> io::Result<std::ops::Range<usize>> {
 }
 
 impl StorageBackend for Copy {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.0.read().unwrap_or_else(PoisonError::into_inner).len() as u64)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let bytes = self.0.read().unwrap_or_else(PoisonError::into_inner);
         let part = bytes.get(range(offset, out.len())?).ok_or_else(beyond)?;
         out.copy_from_slice(part);
         Ok(())
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         let len = usize::try_from(len).map_err(|_too_big| beyond())?;
         let mut bytes = self.0.write().unwrap_or_else(PoisonError::into_inner);
         if len <= bytes.len() {
@@ -58,11 +58,11 @@ impl StorageBackend for Copy {
         Ok(())
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         Ok(())
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         let mut bytes = self.0.write().unwrap_or_else(PoisonError::into_inner);
         let part = bytes.get_mut(range(offset, data.len())?).ok_or_else(beyond)?;
         part.copy_from_slice(data);

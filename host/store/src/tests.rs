@@ -224,8 +224,13 @@ fn refuses_file_that_another_process_uses() {
 #[test]
 fn refuses_to_open_the_same_state_twice() {
     let dir = tempdir().unwrap();
-    let _first = Store::open(dir.path()).unwrap();
+    let first = Store::open(dir.path()).unwrap();
     assert!(matches!(Store::open(dir.path()), Err(StoreError::InUse { .. })));
+
+    // The file has a lock of its own, for file systems that cannot lock a directory. It must outlast the first write.
+    durable(first.put(Slot::EPOCH, &7u64));
+    let file = fs::File::open(dir.path().join("weaved.redb")).unwrap();
+    assert!(matches!(file.try_lock(), Err(fs::TryLockError::WouldBlock)));
 }
 
 #[test]

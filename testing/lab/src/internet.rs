@@ -250,7 +250,7 @@ impl Zone {
                 RData::AAAA(AAAA::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1)),
             )]
         } else if kind == RecordType::TXT {
-            vec![record(name, RData::TXT(TXT::new(vec!["text".to_owned()])))]
+            vec![record(name, RData::TXT(TXT::try_from("text".to_owned()).ok()?))]
         } else {
             Vec::new()
         })

@@ -484,7 +484,7 @@ fn pieces(workspace: &Workspace, stages: &mut Stages) -> Result<()> {
 }
 
 /// The runner must have the library's version
-const GUNGRAUN: &str = "0.20.0";
+const GUNGRAUN: &str = "0.20.2";
 
 /// Builds a program from the registry, unless it exists
 fn install(root: &Path, package: &str, version: &str) -> Result<()> {

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, bail, ensure};
 
 use crate::build::Workspace;
-use crate::command::{cargo, is_installed, output, run};
+use crate::command::{cargo, is_installed, run};
 use crate::setup::{Needed, setup_only};
 use crate::stage::Stages;
 use crate::threads;
@@ -116,15 +116,6 @@ const CARGO_FUZZ: &str = "0.13.2";
 
 fn setup() -> Result<()> {
     setup_only(NEEDED)?;
-    ensure!(
-        is_installed("rustup"),
-        "fuzzing needs nightly Rust; install rustup, or another `cargo` that supports `+nightly`"
-    );
-    let toolchains = output(Command::new("rustup").args(["toolchain", "list"]))?;
-    if !toolchains.lines().any(|name| name.starts_with("nightly")) {
-        println!("installing nightly Rust");
-        run(Command::new("rustup").args(["toolchain", "install", "nightly", "--profile=minimal"]))?;
-    }
     if !is_installed("cargo-fuzz") {
         println!("installing cargo-fuzz");
         run(cargo().args([
@@ -139,12 +130,12 @@ fn setup() -> Result<()> {
     Ok(())
 }
 
-/// Returns a `cargo fuzz` command of nightly Rust
+/// Returns a `cargo fuzz` command
 fn cargo_fuzz(root: &Path, act: &str) -> Command {
-    // Rustup's cargo: the variable CARGO has that of the current toolchain.
-    let mut command = Command::new("cargo");
-    command.env_remove("CARGO").current_dir(root);
-    command.args(["+nightly", "fuzz", act, "--fuzz-dir=testing/fuzz"]);
+    let mut command = cargo();
+    // The sanitizer's flag is unstable. This permits it without a second toolchain, which could be too old.
+    command.env("RUSTC_BOOTSTRAP", "1").current_dir(root);
+    command.args(["fuzz", act, "--fuzz-dir=testing/fuzz"]);
     command
 }
 
@@ -304,7 +295,7 @@ fn table(done: &[(&str, Outcome)]) -> String {
 fn failure(name: &str, Failed { input, log }: &Failed) -> String {
     match input {
         Some(input) => format!(
-            "  {name}: {input}\n    repeat: cargo +nightly fuzz run --fuzz-dir testing/fuzz {name} {input}\n    log: {}",
+            "  {name}: {input}\n    repeat: RUSTC_BOOTSTRAP=1 cargo fuzz run --fuzz-dir testing/fuzz {name} {input}\n    log: {}",
             log.display()
         ),
         None => format!("  {name}: failed without an input\n    log: {}", log.display()),

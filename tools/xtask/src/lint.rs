@@ -9,8 +9,7 @@ use crate::command::{cargo, run};
 use crate::stage::Stages;
 use crate::{bpf, cache, daemon_parts, docs, features, language, public_items, purity, scripts};
 
-/// Later versions take longer to build, and need a newer Rust than this workspace
-const CARGO_SHEAR: &str = "cargo-shear@1.7.0";
+const CARGO_SHEAR: &str = "cargo-shear@1.14.0";
 
 /// Runs all checks; `is_quick` leaves out those that need builds or downloads of their own
 pub(crate) fn lint(is_quick: bool) -> Result<()> {

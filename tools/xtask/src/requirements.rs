@@ -85,7 +85,13 @@ pub(crate) fn provide(names: &[String], suite: Suite) -> Result<()> {
     if has(&["kubernetes", "inputs"]) {
         kubernetes::download(suite)?;
     }
-    if has(&["cni-callers", "podman", "docker-ways", "kubernetes-gc"]) {
+    if has(&[
+        "cni-callers",
+        "podman",
+        "docker-domains",
+        "docker-ways",
+        "kubernetes-gc",
+    ]) {
         cni_callers::download()?;
     }
     if has(&["docker-reserved-redis"]) {

@@ -8,7 +8,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 
 use crate::build::Workspace;
-use crate::command::{output, run_quietly, sha256};
+use crate::command::{is_installed, output, run_quietly, sha256};
 use crate::setup::setup_only;
 use crate::{cache, python};
 
@@ -177,7 +177,11 @@ fn check_types(tsc: &mut Command, file: &Path) -> Result<()> {
 
 /// Returns the directory with the packages of npm; downloads them unless the cache has them
 fn node_tools(workspace: &Workspace) -> Result<PathBuf> {
-    setup_only(&[("npm", "npm", "installs eslint and the type checkers")])?;
+    // Debian's Node.js is too old for them, so apt cannot provide it.
+    ensure!(
+        is_installed("npm"),
+        "npm is missing, which installs eslint and the type checkers; install Node.js 26 or later"
+    );
     let source = workspace.root.join(TOOLS);
     let name = format!("npm-{:.12}", sha256(&source.join("package-lock.json"))?);
     let directory = cache::entry(&name, |directory| {
@@ -186,7 +190,13 @@ fn node_tools(workspace: &Workspace) -> Result<PathBuf> {
         }
         run_quietly(
             Command::new("npm")
-                .args(["ci", "--ignore-scripts", "--no-audit", "--no-fund"])
+                .args([
+                    "ci",
+                    "--engine-strict",
+                    "--ignore-scripts",
+                    "--no-audit",
+                    "--no-fund",
+                ])
                 .current_dir(directory),
         )
     })?;

@@ -18,6 +18,10 @@ pub(super) struct Authorities {
 }
 
 impl Authorities {
+    #[expect(
+        deprecated,
+        reason = "the provider with post-quantum algorithms would add AWS-LC to the build"
+    )]
     pub(super) fn in_file(file: &Path) -> Self {
         Self {
             file: file.to_owned(),

@@ -14,7 +14,7 @@ use smallvec::SmallVec;
 type CountedAddress = (Ipv4Addr, u32);
 
 /// Ranges of a name's addresses; nearly every client is in one subnet
-type Parts<'a> = SmallVec<[&'a [CountedAddress]; 3]>;
+type Parts<'a> = SmallVec<&'a [CountedAddress], 3>;
 
 /// Draws up to `room` addresses from the sorted addresses of a name
 pub(super) fn draw(
@@ -39,7 +39,7 @@ pub(super) fn draw(
 
 /// Returns the addresses inside the subnets, and the others
 fn split<'a>(sorted: &'a [CountedAddress], subnets: &[Ipv4Network]) -> (Parts<'a>, Parts<'a>) {
-    let mut subnets: SmallVec<[Ipv4Network; 3]> = subnets.into();
+    let mut subnets: SmallVec<Ipv4Network, 3> = subnets.into();
     subnets.sort_unstable_by_key(|subnet| subnet.network());
     let (mut near, mut far) = (Parts::new(), Parts::new());
     let mut rest = sorted;

@@ -160,8 +160,9 @@ impl<'a> Reply<'a> {
             | flag(question.checking_disabled, CHECKING_DISABLED)
             | u16::from(code.low());
         let header = [question.id, flags, 1, self.answers, self.authorities, additionals];
-        for (place, value) in self.bytes.chunks_exact_mut(2).zip(header) {
-            place.copy_from_slice(&value.to_be_bytes());
+        let (words, _rest) = self.bytes.as_chunks_mut();
+        for (word, value) in words.iter_mut().zip(header) {
+            *word = value.to_be_bytes();
         }
         self.bytes
     }

@@ -17,7 +17,7 @@ pub(super) struct Scope<'a> {
     /// Networks from which addresses are allocated
     ranges: &'a [Ipv4Network],
     outsiders: &'a BTreeSet<Ipv4Addr>,
-    own: SmallVec<[Ipv4Network; 3]>,
+    own: SmallVec<Ipv4Network, 3>,
 }
 
 fn subnet(address: Ipv4Addr, prefix: u8) -> Option<Ipv4Network> {

@@ -191,8 +191,8 @@ impl Sum {
             .update(&line)
             .finalize_xof()
             .fill(&mut bytes);
-        for (lane, bytes) in self.0.iter_mut().zip(bytes.chunks_exact(2)) {
-            *lane = lane.wrapping_add(u16::from_le_bytes([bytes[0], bytes[1]]));
+        for (lane, bytes) in self.0.iter_mut().zip(bytes.as_chunks().0) {
+            *lane = lane.wrapping_add(u16::from_le_bytes(*bytes));
         }
     }
 

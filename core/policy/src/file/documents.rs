@@ -169,20 +169,26 @@ impl<'text> Builder<'text> {
             let message = format!("the document has more than {NODE_LIMIT} keys and values; split it");
             return Err(Fault::new(message, line));
         }
-        let is_list = matches!(event, Event::SequenceStart(..));
+        let is_list = matches!(event, Event::SequenceStart { .. });
         let (node, anchor) = match event {
-            Event::Alias(anchor) => return self.alias(anchor, line).map(Some),
-            Event::Scalar(text, style, anchor, tag) => {
+            Event::Alias { anchor_id, .. } => return self.alias(anchor_id, line).map(Some),
+            Event::Scalar {
+                value: text,
+                style,
+                anchor_id,
+                tag,
+                ..
+            } => {
                 let size = PUNCTUATION.saturating_add(text.len().try_into().unwrap_or(u32::MAX));
                 let content = match tag.as_deref() {
                     Some(tag) if is_foreign(tag) => Content::Tagged,
                     Some(tag) if tag.is_yaml_core_schema_tag("str") => Content::Quoted(text),
-                    None if style != ScalarStyle::Plain => Content::Quoted(text),
+                    None if !matches!(style, ScalarStyle::Plain { .. }) => Content::Quoted(text),
                     Some(_) | None => Content::Plain(text),
                 };
-                (Node::new(content, line, size), anchor)
+                (Node::new(content, line, size), anchor_id)
             }
-            Event::SequenceStart(_, anchor, tag) | Event::MappingStart(_, anchor, tag) => {
+            Event::SequenceStart { anchor_id, tag, .. } | Event::MappingStart { anchor_id, tag, .. } => {
                 // The parser counts brackets and indentation apart.
                 if self.open.len() == DEPTH_LIMIT {
                     return Err(too_deep(line));
@@ -191,14 +197,14 @@ impl<'text> Builder<'text> {
                 self.open.push(Collection {
                     children: Vec::new(),
                     line,
-                    anchor,
+                    anchor: anchor_id,
                     is_tagged,
                     is_list,
                 });
                 return Ok(None);
             }
-            Event::SequenceEnd => self.close(Content::List, line)?,
-            Event::MappingEnd => self.close(Content::Map, line)?,
+            Event::SequenceEnd { .. } => self.close(Content::List, line)?,
+            Event::MappingEnd { .. } => self.close(Content::Map, line)?,
             _ => return Ok(None),
         };
         if self.anchors.len() >= ANCHOR_LIMIT {

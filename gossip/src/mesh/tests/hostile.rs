@@ -33,13 +33,13 @@ impl Pair {
     fn connect(&mut self) {
         self.hostile.set_targets(vec![LOCAL.into()], true, self.now);
         self.hostile.handle_timeout(self.now);
-        let dials = outputs(&mut self.hostile)
+        let mut dials = outputs(&mut self.hostile)
             .into_iter()
             .filter_map(|output| match output {
                 Output::Dial { dial, .. } => Some(dial),
                 Output::Send { .. } | Output::Close { .. } | Output::Event(_) => None,
             });
-        let dial = dials.last().unwrap();
+        let dial = dials.next_back().unwrap();
         let dialed = self.hostile.dialed(dial, Ok((remote(2), LOCAL)), self.now);
         self.conn = dialed.unwrap();
         let accepted = self.honest.accepted(LOCAL, remote(2), self.now);

@@ -184,9 +184,9 @@ fn forged_bytes_close_only_their_connection_and_keep_all_routes() {
 #[test]
 fn a_host_with_only_a_removed_password_is_excluded_and_others_keep_their_routes() {
     let mut world = World::new(11, 5);
-    for id in 0..5 {
-        world.hosts[id].password = Some(1);
-        world.hosts[id].targets = vec![0];
+    for host in &mut world.hosts[..5] {
+        host.password = Some(1);
+        host.targets = vec![0];
     }
     start_all(&mut world);
     world.forget_events();

@@ -15,8 +15,8 @@ use crate::world::{HostId, World};
 /// Creates a full mesh, and clears the events so far
 pub(super) fn full_mesh(seed: u64, count: usize) -> World {
     let mut world = World::new(seed, count);
-    for id in 1..count {
-        world.hosts[id].targets = vec![0];
+    for host in &mut world.hosts[1..count] {
+        host.targets = vec![0];
     }
     start_all(&mut world);
     for id in 0..count {

@@ -9,9 +9,9 @@ use super::*;
 #[test]
 fn a_line_stays_a_line_without_discovery() {
     let mut world = World::new(18, 4);
-    for id in 0..4 {
-        world.hosts[id].discovery = false;
-        world.hosts[id].targets = if id == 0 { vec![] } else { vec![id - 1] };
+    for (id, host) in world.hosts[..4].iter_mut().enumerate() {
+        host.discovery = false;
+        host.targets = if id == 0 { vec![] } else { vec![id - 1] };
     }
     start_all(&mut world);
     let names: Vec<PeerName> = world.hosts.iter().map(|host| host.name).collect();
@@ -74,8 +74,8 @@ fn a_removed_peer_is_gone_at_once() {
 fn a_full_mesh_does_not_forward_records() {
     let count = 16;
     let mut world = World::new(21, count);
-    for id in 1..count {
-        world.hosts[id].targets = vec![0];
+    for host in &mut world.hosts[1..count] {
+        host.targets = vec![0];
     }
     start_all(&mut world);
     world.run_for(secs(10));

@@ -204,7 +204,7 @@ impl Execution<'_> {
         // The kernel uses the name in the message of the peer instead of this one.
         let pair = LinkVeth::new(attach.host_if.as_str(), attach.container_if.as_str())
             .mtu(mtu)
-            .set_info_data(InfoData::Veth(InfoVeth::Peer(peer.build())));
+            .set_info_data(InfoData::Veth(vec![InfoVeth::Peer(peer.build())]));
         self.host.create(pair.build()).await?;
         let index = self.index(End::Host).await?;
         self.record(UndoStep::DeletePair(index));
@@ -214,7 +214,7 @@ impl Execution<'_> {
 
     async fn set_up(&mut self, end: End) -> Result<(), NetlinkError> {
         let index = self.index(end).await?;
-        let message = LinkUnspec::new_with_index(index).up();
+        let message = LinkUnspec::new_with_ifindex(index).up();
         self.place(end).0.set(message.build()).await?;
         self.record(UndoStep::Down { end, index });
         Ok(())
@@ -222,7 +222,7 @@ impl Execution<'_> {
 
     async fn set_mtu(&mut self, end: End, wanted: u16) -> Result<(), NetlinkError> {
         let LinkState { index, mtu, .. } = self.end(end).await?;
-        let message = LinkUnspec::new_with_index(index).mtu(u32::from(wanted));
+        let message = LinkUnspec::new_with_ifindex(index).mtu(u32::from(wanted));
         self.place(end).0.set(message.build()).await?;
         self.record(UndoStep::RestoreMtu { end, index, mtu });
         Ok(())
@@ -244,7 +244,11 @@ impl Execution<'_> {
     async fn set_master(&mut self, master: u32) -> Result<(), NetlinkError> {
         let host = self.end(End::Host).await?;
         self.host
-            .set(LinkUnspec::new_with_index(host.index).controller(master).build())
+            .set(
+                LinkUnspec::new_with_ifindex(host.index)
+                    .controller(master)
+                    .build(),
+            )
             .await?;
         self.record(UndoStep::RestoreMaster {
             index: host.index,
@@ -359,17 +363,21 @@ async fn undo_step(host: &Links, inside: Option<&Links>, step: UndoStep) -> Resu
         (UndoStep::RestoreMtu { end, index, mtu }, _) => match at(end) {
             Some(links) => {
                 links
-                    .set(LinkUnspec::new_with_index(index).mtu(mtu).build())
+                    .set(LinkUnspec::new_with_ifindex(index).mtu(mtu).build())
                     .await
             }
             None => Ok(()),
         },
         (UndoStep::RestoreMaster { index, master }, _) => {
-            let message = LinkUnspec::new_with_index(index).controller(master.unwrap_or(0));
+            let message = LinkUnspec::new_with_ifindex(index).controller(master.unwrap_or(0));
             host.set(message.build()).await
         }
         (UndoStep::Down { end, index }, _) => match at(end) {
-            Some(links) => links.set(LinkUnspec::new_with_index(index).down().build()).await,
+            Some(links) => {
+                links
+                    .set(LinkUnspec::new_with_ifindex(index).down().build())
+                    .await
+            }
             None => Ok(()),
         },
         (UndoStep::RemoveAddress { index, address }, Some(inside)) => {
@@ -392,7 +400,7 @@ async fn undo_step(host: &Links, inside: Option<&Links>, step: UndoStep) -> Resu
 }
 
 fn multicast_route(index: u32) -> RouteMessage {
-    RouteMessageBuilder::<Ipv4Addr>::new()
+    RouteMessageBuilder::<Ipv4Addr>::new_static()
         .destination_prefix(Ipv4Addr::new(224, 0, 0, 0), 4)
         .scope(RouteScope::Link)
         .output_interface(index)

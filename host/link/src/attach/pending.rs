@@ -114,7 +114,7 @@ impl PendingPair {
         }
         let pair = LinkVeth::new(self.host_if.as_str(), self.pending_if.as_str())
             .mtu(mtu)
-            .set_info_data(InfoData::Veth(InfoVeth::Peer(pending.build())));
+            .set_info_data(InfoData::Veth(vec![InfoVeth::Peer(pending.build())]));
         links.create(pair.build()).await
     }
 

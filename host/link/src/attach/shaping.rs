@@ -18,10 +18,7 @@ use crate::error::{NetlinkError, Tolerant as _};
 const TOKEN_BUCKET: &str = "tbf";
 
 /// Handle of the queue for received frames, and parent of its filters
-const INGRESS: TcHandle = TcHandle {
-    minor: 0,
-    ..TcHandle::INGRESS
-};
+const INGRESS: TcHandle = TcHandle::new(TcHandle::INGRESS.major, 0);
 
 /// Limits of a device
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -42,7 +39,7 @@ impl Links {
             shaping.bucket = match known {
                 Some(known) => Some(known.to_vec()),
                 None => {
-                    let all = RouteNetlinkMessage::GetQueueDiscipline(TcMessage::default());
+                    let all = RouteNetlinkMessage::GetQdisc(TcMessage::default());
                     let queues = self.rtnl.dump(all).await?;
                     queues.iter().find_map(|queue| bucket(queue, index))
                 }
@@ -50,7 +47,7 @@ impl Links {
         }
         let filters = self
             .rtnl
-            .dump(RouteNetlinkMessage::GetTrafficFilter(message(index, INGRESS)))
+            .dump(RouteNetlinkMessage::GetFilter(message(index, INGRESS)))
             .await?;
         if let Some(target) = filters.iter().find_map(redirect) {
             shaping.redirect = self
@@ -72,13 +69,13 @@ impl Links {
         let mut requests = Vec::new();
         if let Some(options) = &shaping.bucket {
             let mut queue = message(index, TcHandle::ROOT);
-            queue.header.handle = TcHandle { major: 1, minor: 0 };
+            queue.header.handle = TcHandle::new(1, 0);
             let options = DefaultNla::new(libc::TCA_OPTIONS, options.clone());
             queue.attributes = vec![
                 TcAttribute::Kind(TOKEN_BUCKET.to_owned()),
                 TcAttribute::Other(options),
             ];
-            requests.push(RouteNetlinkMessage::NewQueueDiscipline(queue));
+            requests.push(RouteNetlinkMessage::NewQdisc(queue));
         }
         if let Some(name) = &shaping.redirect
             && let Some(target) = self.index(name).await?
@@ -86,8 +83,8 @@ impl Links {
             let mut queue = message(index, TcHandle::INGRESS);
             queue.header.handle = INGRESS;
             queue.attributes = vec![TcAttribute::Kind("ingress".to_owned())];
-            requests.push(RouteNetlinkMessage::NewQueueDiscipline(queue));
-            requests.push(RouteNetlinkMessage::NewTrafficFilter(redirect_all(index, target)));
+            requests.push(RouteNetlinkMessage::NewQdisc(queue));
+            requests.push(RouteNetlinkMessage::NewFilter(redirect_all(index, target)));
         }
         for request in requests {
             self.rtnl
@@ -116,20 +113,25 @@ fn options(message: &TcMessage) -> impl Iterator<Item = &TcOption> {
 }
 
 fn bucket(reply: &RouteNetlinkMessage, index: u32) -> Option<Vec<u8>> {
-    let RouteNetlinkMessage::NewQueueDiscipline(queue) = reply else {
+    let RouteNetlinkMessage::NewQdisc(queue) = reply else {
         return None;
     };
     let is_root = queue.header.index == index.cast_signed() && queue.header.parent == TcHandle::ROOT;
-    // The library keeps the options of this kind in one piece.
-    let options = options(queue).next().filter(|_options| is_root)?;
-    let mut bytes = vec![0; options.value_len()];
-    options.emit_value(&mut bytes);
-    Some(bytes)
+    if !is_root {
+        return None;
+    }
+    queue.attributes.iter().find_map(|attribute| {
+        // The library keeps the options of this kind in one piece.
+        let TcAttribute::Other(other) = attribute else {
+            return None;
+        };
+        (other.kind_bare() == libc::TCA_OPTIONS).then(|| other.value().to_vec())
+    })
 }
 
 /// Returns the device to which a filter redirects all frames
 fn redirect(reply: &RouteNetlinkMessage) -> Option<u32> {
-    let RouteNetlinkMessage::NewTrafficFilter(filter) = reply else {
+    let RouteNetlinkMessage::NewFilter(filter) = reply else {
         return None;
     };
     let (mut takes_all, mut target) = (false, None);
@@ -145,7 +147,7 @@ fn redirect(reply: &RouteNetlinkMessage) -> Option<u32> {
                 continue;
             };
             for option in options {
-                if let TcActionOption::Mirror(TcActionMirrorOption::Parms(mirror)) = option
+                if let TcActionOption::Mirror(TcActionMirrorOption::Params(mirror)) = option
                     && mirror.eaction == TcMirrorActionType::EgressRedir
                 {
                     target = Some(mirror.ifindex).filter(|index| *index != 0);
@@ -158,8 +160,8 @@ fn redirect(reply: &RouteNetlinkMessage) -> Option<u32> {
 
 fn redirect_all(index: u32, target: u32) -> TcMessage {
     let mut selector = TcU32Selector::default();
-    (selector.flags, selector.nkeys, selector.keys) =
-        (TcU32SelectorFlags::Terminal, 1, vec![TcU32Key::default()]);
+    selector.flags = TcU32SelectorFlags::Terminal;
+    selector.keys = vec![TcU32Key::default()];
     let options = [
         TcFilterU32Option::Selector(selector),
         TcFilterU32Option::Action(vec![send_by(target)]),

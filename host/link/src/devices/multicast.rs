@@ -42,7 +42,7 @@ impl Netns {
             ) || matches!(attribute, LinkAttribute::Promiscuity(count) if *count > u32::from(is_of_datapath))
                 || matches!(attribute, LinkAttribute::IfName(name) if is_routed(name))
         };
-        if link.header.flags.contains(LinkFlags::Allmulti)
+        if link.header.flags.contains(LinkFlags::AllMulti)
             || link.attributes.iter().any(shows_need)
             || links
                 .shaping(index, None)

@@ -3,20 +3,17 @@
 use std::fmt;
 use std::io;
 
+use netlink_sys::protocols::NETLINK_ROUTE;
+use netlink_sys::{AsyncSocket as _, AsyncSocketExt as _, SocketAddr, TokioSocket};
 use rtnetlink::packet_route::RouteNetlinkMessage;
 use rtnetlink::packet_route::link::{LinkAttribute, LinkXdp, XdpAttached};
 use rtnetlink::packet_route::tc::{TcAttribute, TcHandle, TcMessage};
-use rtnetlink::sys::protocols::NETLINK_ROUTE;
-use rtnetlink::sys::{AsyncSocket as _, AsyncSocketExt as _, SocketAddr, TokioSocket};
 
 use crate::devices::links::Links;
 use crate::error::NetlinkError;
 
 /// Parent of the filters, with both the queues `ingress` and `clsact`
-pub(crate) const PARENT: TcHandle = TcHandle {
-    minor: TcHandle::MIN_INGRESS,
-    ..TcHandle::INGRESS
-};
+pub(crate) const PARENT: TcHandle = TcHandle::new(TcHandle::INGRESS.major, TcHandle::MIN_INGRESS);
 
 /// Priorities of the filters of [`Links::copy_mtu_errors`], which act on no packet of a container
 pub(crate) const OWN_PRIORITIES: [u32; 2] = [0x7764, 0x7766];
@@ -31,10 +28,7 @@ pub(crate) const CLSACT: &str = "clsact";
 pub(crate) fn clsact(index: u32) -> TcMessage {
     let mut qdisc = TcMessage::with_index(index.cast_signed());
     qdisc.header.parent = TcHandle::INGRESS;
-    qdisc.header.handle = TcHandle {
-        minor: 0,
-        ..TcHandle::INGRESS
-    };
+    qdisc.header.handle = TcHandle::new(PARENT.major, 0);
     qdisc.attributes = vec![TcAttribute::Kind(CLSACT.to_owned())];
     qdisc
 }
@@ -55,10 +49,7 @@ impl Links {
 
     /// The same for the packets that it sends
     pub async fn filters_sent_ip(&self, index: u32) -> Result<bool, NetlinkError> {
-        let parent = TcHandle {
-            minor: TcHandle::MIN_EGRESS,
-            ..PARENT
-        };
+        let parent = TcHandle::new(PARENT.major, TcHandle::MIN_EGRESS);
         self.filters_ip(index, parent).await
     }
 
@@ -73,10 +64,10 @@ impl Links {
     async fn filters_ip(&self, index: u32, parent: TcHandle) -> Result<bool, NetlinkError> {
         let mut request = TcMessage::with_index(index.cast_signed());
         request.header.parent = parent;
-        let filters = self.rtnl.dump(RouteNetlinkMessage::GetTrafficFilter(request));
+        let filters = self.rtnl.dump(RouteNetlinkMessage::GetFilter(request));
         let types = [libc::ETH_P_ALL, libc::ETH_P_IP, libc::ETH_P_IPV6];
         Ok(filters.await?.iter().any(|reply| {
-            matches!(reply, RouteNetlinkMessage::NewTrafficFilter(filter)
+            matches!(reply, RouteNetlinkMessage::NewFilter(filter)
                 if types.contains(&u16::from_be(filter.header.info as u16).into())
                     && filter.header.info >> 16 != ACCELERATOR_PRIORITY
                     && !OWN_PRIORITIES.contains(&(filter.header.info >> 16)))

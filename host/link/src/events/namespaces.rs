@@ -5,11 +5,11 @@ use std::io::{self, IoSliceMut};
 use std::net::Ipv4Addr;
 use std::os::fd::{AsRawFd as _, RawFd};
 
+use netlink_sys::protocols::{NETLINK_NETFILTER, NETLINK_ROUTE};
+use netlink_sys::{Socket, SocketAddr};
 use nix::errno::Errno;
 use nix::sys::socket::{ControlMessageOwned, MsgFlags, NetlinkAddr, UnknownCmsg, recvmsg};
 use rtnetlink::MulticastGroup;
-use rtnetlink::sys::protocols::{NETLINK_NETFILTER, NETLINK_ROUTE};
-use rtnetlink::sys::{Socket, SocketAddr};
 use sys::set_receive_buffer;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;

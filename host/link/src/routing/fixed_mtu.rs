@@ -9,7 +9,7 @@ use model::IfName;
 use rtnetlink::RouteMessageBuilder;
 use rtnetlink::packet_core::{NLM_F_CREATE, NLM_F_EXCL, NLM_F_REPLACE};
 use rtnetlink::packet_route::route::{
-    RouteAttribute, RouteHeader, RouteMessage, RouteMetric, RouteProtocol, RouteScope,
+    RouteAttribute, RouteHeader, RouteMessage, RouteMetric, RouteMetricLock, RouteProtocol, RouteScope,
 };
 use rtnetlink::packet_route::rule::{RuleAction, RuleAttribute, RuleMessage};
 use rtnetlink::packet_route::{AddressFamily, RouteNetlinkMessage};
@@ -22,9 +22,6 @@ const TABLE: u32 = 0x7765_6176;
 
 /// Priorities of both rules of a subnet, shortly before the rule for the main table
 const PRIORITIES: [u32; 2] = [32_678, 32_679];
-
-/// Bit of `RTAX_MTU` among the locked metrics
-const LOCKED_MTU: u32 = 1 << 2;
 
 impl Links {
     /// Keeps the MTU of the bridge with this name and index for packets from it to exactly these subnets of it
@@ -39,7 +36,7 @@ impl Links {
             let mut route = route_to(*subnet);
             route.attributes.extend([
                 RouteAttribute::Oif(index),
-                RouteAttribute::Metrics(vec![RouteMetric::Lock(LOCKED_MTU)]),
+                RouteAttribute::Metrics(vec![RouteMetric::Lock(RouteMetricLock::Mtu)]),
             ]);
             self.rtnl
                 .change(RouteNetlinkMessage::NewRoute(route), NLM_F_CREATE | NLM_F_REPLACE)
@@ -85,7 +82,7 @@ impl Links {
 }
 
 fn route_to(subnet: Ipv4Network) -> RouteMessage {
-    RouteMessageBuilder::<std::net::Ipv4Addr>::new()
+    RouteMessageBuilder::<std::net::Ipv4Addr>::new_static()
         .destination_prefix(subnet.network(), subnet.prefix())
         .scope(RouteScope::Link)
         .table_id(TABLE)
@@ -101,7 +98,7 @@ fn rules(bridge: &IfName, subnet: Ipv4Network) -> [RuleMessage; 2] {
         rule.header.dst_len = subnet.prefix();
         rule.attributes = vec![
             RuleAttribute::Priority(priority),
-            RuleAttribute::Iifname(bridge.to_string()),
+            RuleAttribute::IifName(bridge.to_string()),
             RuleAttribute::Destination(subnet.network().into()),
             RuleAttribute::Table(table),
             // systemd-networkd removes the rules of all other protocols.
@@ -122,7 +119,7 @@ fn own_subnet(message: &RouteNetlinkMessage, bridge: &IfName) -> Option<Ipv4Netw
     };
     let marks = [
         RuleAttribute::Table(TABLE),
-        RuleAttribute::Iifname(bridge.to_string()),
+        RuleAttribute::IifName(bridge.to_string()),
     ];
     if !marks.iter().all(|mark| rule.attributes.contains(mark)) {
         return None;

@@ -7,7 +7,7 @@ use std::net::IpAddr;
 
 use rtnetlink::packet_core::{NLM_F_CREATE, NLM_F_REPLACE};
 use rtnetlink::packet_route::RouteNetlinkMessage;
-use rtnetlink::packet_route::address::{AddressAttribute, AddressFlags, AddressMessage, CacheInfo};
+use rtnetlink::packet_route::address::{AddressAttribute, AddressCacheInfo, AddressFlags, AddressMessage};
 
 use crate::devices::links::address_message;
 use crate::error::Tolerant as _;
@@ -56,7 +56,7 @@ impl Links {
         address: IpAddr,
         lease: Option<u32>,
     ) -> Result<(), NetlinkError> {
-        let mut lifetimes = CacheInfo::default();
+        let mut lifetimes = AddressCacheInfo::default();
         lifetimes.ifa_valid = lease.unwrap_or(u32::MAX);
         // Unless it is deprecated, the host's own programs would get an IPv6 address as their source.
         lifetimes.ifa_preferred = if address.is_ipv4() { lifetimes.ifa_valid } else { 0 };
@@ -64,7 +64,7 @@ impl Links {
         message
             .attributes
             .retain(|attribute| !matches!(attribute, AddressAttribute::Broadcast(_)));
-        let flags = AddressAttribute::Flags(AddressFlags::Nodad | AddressFlags::Noprefixroute);
+        let flags = AddressAttribute::Flags(AddressFlags::NoDad | AddressFlags::NoPrefixRoute);
         message
             .attributes
             .extend([MARK, flags, AddressAttribute::CacheInfo(lifetimes)]);

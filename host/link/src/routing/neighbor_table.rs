@@ -5,9 +5,11 @@
 use std::io;
 
 use netlink::{Requests, attribute};
+use netlink_sys::protocols::NETLINK_ROUTE;
 use rtnetlink::packet_route::neighbour_table::NeighbourTableMessage;
 use rtnetlink::packet_route::{AddressFamily, RouteNetlinkMessage};
-use rtnetlink::sys::protocols::NETLINK_ROUTE;
+
+use crate::rtnl::encode;
 
 /// State of a table
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,7 +32,7 @@ impl NeighborTable {
         let request = RouteNetlinkMessage::GetNeighbourTable(table);
         // The table comes first. The settings of each device follow, and are never read.
         let mut found = None;
-        Requests::open(NETLINK_ROUTE)?.peek(&request, |reply| {
+        Requests::open(NETLINK_ROUTE)?.peek(&encode(&request)?, |reply| {
             found = found.or_else(|| parse(reply.payload()));
         })?;
         Ok(found)

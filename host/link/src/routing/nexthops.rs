@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use netlink::{Message, attribute};
-use rtnetlink::packet_core::NetlinkSerializable;
+use netlink_packet_core::NetlinkSerializable;
 use rtnetlink::packet_route::route::{RouteAttribute, RouteMessage};
 
 use crate::error::NetlinkError;

@@ -172,7 +172,7 @@ impl TableRoute {
                 gateway,
                 source,
             } => {
-                message.header.flags = RouteFlags::Onlink;
+                message.header.flags = RouteFlags::OnLink;
                 message.attributes.extend([
                     RouteAttribute::Oif(device),
                     RouteAttribute::Gateway(gateway.into()),

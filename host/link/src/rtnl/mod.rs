@@ -3,6 +3,7 @@
 //! The kernel handles a request within the call that sends it, and may wait seconds for a lock that all namespaces
 //! share. So requests run on the runtime's threads for blocking calls, even though no socket is ever empty or full.
 
+mod encoded;
 mod socket;
 pub(crate) mod state;
 pub(crate) mod tables;
@@ -15,6 +16,7 @@ use rtnetlink::packet_route::RouteNetlinkMessage;
 use rtnetlink::packet_route::link::{LinkAttribute, LinkMessage};
 use tokio::sync::Mutex;
 
+pub(crate) use self::encoded::encode;
 pub(crate) use self::socket::{Checks, RequestSocket, decode};
 use crate::error::{NetlinkError, Tolerant as _};
 

@@ -4,13 +4,13 @@ use std::io;
 use std::time::Duration;
 
 use netlink::{Message, Requests};
-use rtnetlink::packet_core::{
-    NLM_F_ACK, NLM_F_DUMP, NLM_F_DUMP_INTR, NetlinkMessage, NetlinkPayload, NetlinkSerializable,
-};
+use netlink_packet_core::NetlinkSerializable;
+use netlink_sys::protocols::NETLINK_ROUTE;
+use rtnetlink::packet_core::{NLM_F_ACK, NLM_F_DUMP, NLM_F_DUMP_INTR, NetlinkMessage, NetlinkPayload};
 use rtnetlink::packet_route::RouteNetlinkMessage;
 use rtnetlink::packet_route::link::LinkMessage;
-use rtnetlink::sys::protocols::NETLINK_ROUTE;
 
+use super::encode;
 use crate::error::NetlinkError;
 
 /// Socket for one request at a time; a failed request does not affect the next one
@@ -41,7 +41,7 @@ impl RequestSocket {
     /// Sends a request that changes something, and waits for its acknowledgment
     pub(crate) fn change(&mut self, request: RouteNetlinkMessage, flags: u16) -> Result<(), NetlinkError> {
         let requests = self.with(Checks::Lenient);
-        requests.run(&request, NLM_F_ACK | flags, |_reply| {})?;
+        requests.run(&encode(&request)?, NLM_F_ACK | flags, |_reply| {})?;
         Ok(())
     }
 
@@ -50,7 +50,7 @@ impl RequestSocket {
         &mut self,
         request: RouteNetlinkMessage,
     ) -> Result<RouteNetlinkMessage, NetlinkError> {
-        self.fetch_with(request, |reply| decode(reply.bytes))
+        self.fetch_with(encode(&request)?, |reply| decode(reply.bytes))
     }
 
     /// Requests a single object, which `read` converts
@@ -84,6 +84,7 @@ impl RequestSocket {
         checks: Checks,
         keep: K,
     ) -> Result<impl Iterator<Item = RouteNetlinkMessage> + use<K>, NetlinkError> {
+        let request = encode(&request)?;
         for pause in DUMP_PAUSES_MS {
             std::thread::sleep(Duration::from_millis(pause));
             let mut kept = Vec::new();
@@ -160,7 +161,10 @@ mod tests {
         with_test_host(|links| async move {
             add_200_devices();
             let mut socket = RequestSocket::open().unwrap();
-            socket.requests.peek(&all_links(), |_first| {}).unwrap();
+            socket
+                .requests
+                .peek(&encode(&all_links()).unwrap(), |_first| {})
+                .unwrap();
             let found = socket.dump(all_links(), Checks::Lenient, |_entry| true);
             assert_eq!(found.unwrap().count(), links.list().await.unwrap().len());
         });

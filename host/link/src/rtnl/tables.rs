@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use ipnetwork::IpNetwork;
 use netlink::{Message, attribute};
 use rtnetlink::packet_route::address::AddressMessage;
-use rtnetlink::packet_route::link::{LinkAttribute, LinkExtentMask, LinkMessage};
+use rtnetlink::packet_route::link::{LinkAttribute, LinkExtMask, LinkMessage};
 use rtnetlink::packet_route::route::{RouteHeader, RouteMessage};
 use rtnetlink::packet_route::{AddressFamily, RouteNetlinkMessage};
 
@@ -114,7 +114,7 @@ pub(crate) fn destination(route: Message<'_>) -> Option<IpNetwork> {
 fn link_request(index: u32) -> LinkMessage {
     let mut request = LinkMessage::default();
     request.header.index = index;
-    request.attributes = vec![LinkAttribute::ExtMask(vec![LinkExtentMask::SkipStats])];
+    request.attributes = vec![LinkAttribute::ExtMask(LinkExtMask::SkipStats)];
     request
 }
 

@@ -88,15 +88,13 @@ impl Values {
     pub(super) fn contain(&self, bits: &[Bits]) -> Truth {
         let lowest = || bits.iter().map(|bits| bits.value);
         let highest = || bits.iter().map(|bits| bits.value | !bits.known);
-        let is_possible;
-        let is_certain;
-        match self {
+        let (is_possible, is_certain) = match self {
             Self::One(value) => {
-                is_possible = bits
+                let is_possible = bits
                     .iter()
                     .zip(value)
                     .all(|(bits, byte)| byte & bits.known == bits.value);
-                is_certain = lowest().eq(highest());
+                (is_possible, lowest().eq(highest()))
             }
             Self::Range(first, end) => {
                 let lowest = Vec::from_iter(lowest());
@@ -106,11 +104,12 @@ impl Values {
                     Bound::Excluded(end) => value < end,
                     Bound::Unbounded => true,
                 };
-                is_possible = highest >= *first && is_before_end(&lowest);
-                is_certain = lowest >= *first && is_before_end(&highest);
+                let is_possible = highest >= *first && is_before_end(&lowest);
+                let is_certain = lowest >= *first && is_before_end(&highest);
+                (is_possible, is_certain)
             }
             Self::Unknown => return Truth::Maybe,
-        }
+        };
         match (is_possible, is_certain) {
             (false, _) => Truth::Never,
             (true, false) => Truth::Maybe,

@@ -1,9 +1,9 @@
 //! Surveys of rules that the real programs have written.
 
+use netlink_sys::protocols::NETLINK_NETFILTER;
+use netlink_sys::{Socket, SocketAddr};
 use proptest::prelude::*;
 use proptest::sample::Index;
-use rtnetlink::sys::protocols::NETLINK_NETFILTER;
-use rtnetlink::sys::{Socket, SocketAddr};
 use testkit::{isolated, sh};
 
 use super::*;

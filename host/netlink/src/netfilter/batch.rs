@@ -2,9 +2,9 @@
 
 use std::io;
 
+use netlink_packet_core::{NLM_F_APPEND, NLM_F_CREATE};
 use netlink_packet_netfilter::nftables::NfTablesMessage;
 use netlink_packet_netfilter::{NetfilterHeader, NetfilterMessage};
-use rtnetlink::packet_core::{NLM_F_APPEND, NLM_F_CREATE};
 
 use super::socket::{Nfnetlink, Request};
 use super::watch::NFNL_SUBSYS_NFTABLES;

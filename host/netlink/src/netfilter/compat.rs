@@ -2,7 +2,7 @@
 
 use std::io;
 
-use rtnetlink::packet_core::NLA_F_NESTED;
+use netlink_packet_core::NLA_F_NESTED;
 
 use super::batch::{CREATE, NftBatch, NftOwner};
 use super::socket::{Request, encode};

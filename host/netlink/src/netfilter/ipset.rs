@@ -2,7 +2,7 @@
 
 use std::io;
 
-use rtnetlink::packet_core::{NLA_F_NET_BYTEORDER, NLM_F_DUMP};
+use netlink_packet_core::{NLA_F_NET_BYTEORDER, NLM_F_DUMP};
 
 use super::socket::{Nfnetlink, encode};
 use crate::messages::attribute;

@@ -2,10 +2,10 @@
 
 use std::io;
 
+use netlink_packet_core::NLM_F_ACK;
+use netlink_sys::Socket;
+use netlink_sys::protocols::NETLINK_NETFILTER;
 use nix::errno::Errno;
-use rtnetlink::packet_core::NLM_F_ACK;
-use rtnetlink::sys::Socket;
-use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 

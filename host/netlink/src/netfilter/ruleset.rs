@@ -2,9 +2,9 @@
 
 use std::io;
 
+use netlink_packet_core::{NLM_F_ACK, NLM_F_DUMP};
+use netlink_sys::protocols::NETLINK_NETFILTER;
 use nix::errno::Errno;
-use rtnetlink::packet_core::{NLM_F_ACK, NLM_F_DUMP};
-use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 
 use super::socket::{NFGENMSG, Request};
 use super::table::{

@@ -3,9 +3,9 @@
 use std::io;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use netlink_packet_core::NetlinkSerializable;
+use netlink_sys::protocols::NETLINK_NETFILTER;
 use nix::errno::Errno;
-use rtnetlink::packet_core::NetlinkSerializable;
-use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 
 use crate::requests::{RequestError, Requests};
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io;
 
-use rtnetlink::packet_core::{NLM_F_ACK, NLM_F_DUMP, NlasIterator};
+use netlink_packet_core::{NLM_F_ACK, NLM_F_DUMP, NlasIterator};
 
 use super::socket::{Nfnetlink, encode};
 use super::watch::{NFTA_CHAIN_NAME, NFTA_TABLE, of_nftables};

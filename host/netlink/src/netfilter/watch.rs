@@ -3,9 +3,9 @@
 use std::fmt;
 use std::io;
 
+use netlink_sys::protocols::NETLINK_NETFILTER;
+use netlink_sys::{AsyncSocket, AsyncSocketExt, SocketAddr, TokioSocket};
 use nix::errno::Errno;
-use rtnetlink::sys::protocols::NETLINK_NETFILTER;
-use rtnetlink::sys::{AsyncSocket, AsyncSocketExt, SocketAddr, TokioSocket};
 
 use super::socket::NFGENMSG;
 use crate::messages::{Message, Messages, Truncated, attribute};

@@ -7,8 +7,8 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::ops::RangeInclusive;
 
-use rtnetlink::packet_core::{NLM_F_DUMP, NetlinkSerializable};
-use rtnetlink::sys::protocols::NETLINK_SOCK_DIAG;
+use netlink_packet_core::{NLM_F_DUMP, NetlinkSerializable};
+use netlink_sys::protocols::NETLINK_SOCK_DIAG;
 
 use self::role::Role;
 use crate::messages::attribute;

@@ -84,9 +84,8 @@ fn to_port(stranger: &Host, host: &Host, port: u16) -> Result<()> {
 fn datagrams(with_headers: bool) -> Vec<Vec<u8>> {
     let noise = pattern(65_000 + DATAGRAMS);
     let sizes = pattern(2 * DATAGRAMS);
-    let sizes = sizes
-        .chunks_exact(2)
-        .map(|pair| usize::from(pair[0]) << 8 | usize::from(pair[1]));
+    let (sizes, _rest) = sizes.as_chunks();
+    let sizes = sizes.iter().map(|pair| usize::from(u16::from_be_bytes(*pair)));
     let datagram = |(number, drawn): (usize, usize)| {
         let size = match number % 50 {
             0 => 0,

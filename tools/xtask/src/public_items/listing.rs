@@ -10,7 +10,9 @@ use proc_macro2::{Delimiter, TokenTree};
 use quote::{ToTokens, quote};
 use releases::Facts;
 use syn::punctuated::Punctuated;
-use syn::{Attribute, Fields, FnArg, ImplItem, Item, ItemImpl, Signature, Token, TraitItem, Type};
+use syn::{
+    Attribute, Fields, FnArg, ImplItem, Item, ItemImpl, ReceiverKind, Signature, Token, TraitItem, Type,
+};
 
 use super::LIBRARIES;
 use super::modules::{Modules, Place, header, is_built, is_public};
@@ -50,7 +52,7 @@ fn implementations(modules: &Modules) -> BTreeMap<Place, Vec<&ItemImpl>> {
                 places.extend(modules.resolve(module, &path, 0));
             }
             if !places.iter().any(|place| place[0] == module[0])
-                && let Some((_, implemented, _)) = &block.trait_
+                && let Some((implemented, _for)) = &block.trait_
             {
                 let own = &block.self_ty;
                 let names = quote!(#implemented #own)
@@ -199,7 +201,7 @@ impl Listing<'_> {
     }
 
     fn implementation(&mut self, path: &str, own_name: &str, block: &ItemImpl) {
-        if let Some((_, implemented, _)) = &block.trait_ {
+        if let Some((implemented, _for)) = &block.trait_ {
             // A derived trait has the same line.
             let mut line = format!("{path} impl {}", text(implemented).replace("<'de>", ""));
             let own = text(&block.self_ty);
@@ -229,20 +231,24 @@ impl Listing<'_> {
     fn function(&mut self, path: &str, signature: &Signature) {
         let Signature {
             asyncness,
-            unsafety,
+            safety,
             generics,
             output,
             ..
         } = signature;
         let bounds = &generics.where_clause;
         let inputs = signature.inputs.iter().map(|input| match input {
-            FnArg::Receiver(syn::Receiver { ty, .. }) => quote!(self: #ty),
+            FnArg::Receiver(receiver) => match &receiver.kind {
+                ReceiverKind::Reference(_, lifetime, mutability) => quote!(self: &#lifetime #mutability Self),
+                ReceiverKind::Typed(_, ty) => quote!(self: #ty),
+                ReceiverKind::Value | _ => quote!(self: Self),
+            },
             FnArg::Typed(parameter) => parameter.ty.to_token_stream(),
         });
         self.add(
             path,
             "is",
-            &quote!(#asyncness #unsafety fn #generics (#(#inputs),*) #output #bounds),
+            &quote!(#asyncness #safety fn #generics (#(#inputs),*) #output #bounds),
         );
         self.lines
             .extend(signature.constness.map(|_keyword| format!("{path} is const")));

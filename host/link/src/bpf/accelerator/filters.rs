@@ -4,18 +4,17 @@ use std::io;
 use std::os::fd::{AsRawFd as _, BorrowedFd};
 
 use netlink::{RequestError, Requests};
+use netlink_sys::protocols::NETLINK_ROUTE;
 use nix::errno::Errno;
-use rtnetlink::packet_core::{
-    NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE, NetlinkMessage, NetlinkPayload,
-};
+use rtnetlink::packet_core::{NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE};
 use rtnetlink::packet_route::RouteNetlinkMessage as Route;
 use rtnetlink::packet_route::tc::{
     TcAttribute, TcBpfFlags, TcFilterBpf, TcFilterBpfOption, TcHandle, TcMessage, TcOption,
 };
-use rtnetlink::sys::protocols::NETLINK_ROUTE;
 
 use super::syscall::Hook;
 use crate::events::ingress_filters::{ACCELERATOR_PRIORITY, CLSACT, clsact, empty_filter};
+use crate::rtnl::{decode, encode};
 
 const NAME: &str = "weaved";
 
@@ -42,7 +41,7 @@ impl Filters {
 
     /// Returns the indexes of the devices that have the queue
     pub(super) fn devices_with_queue() -> io::Result<Vec<u32>> {
-        let queues = Self::open(0, 0)?.dump(Route::GetQueueDiscipline(TcMessage::default()))?;
+        let queues = Self::open(0, 0)?.dump(Route::GetQdisc(TcMessage::default()))?;
         let kind = TcAttribute::Kind(CLSACT.to_owned());
         let of_kind = queues.iter().filter(|queue| queue.attributes.contains(&kind));
         Ok(of_kind.map(|queue| queue.header.index.cast_unsigned()).collect())
@@ -50,9 +49,9 @@ impl Filters {
 
     /// Adds a program, in place of that of an earlier process
     pub(super) fn add(&mut self, hook: Hook, program: BorrowedFd<'_>) -> io::Result<()> {
-        let queue = Route::NewQueueDiscipline(clsact(self.device));
+        let queue = Route::NewQdisc(clsact(self.device));
         match self.change(&queue, NLM_F_CREATE | NLM_F_EXCL) {
-            Ok(()) => self.change(&Route::NewTrafficChain(self.mark()), NLM_F_CREATE)?,
+            Ok(()) => self.change(&Route::NewChain(self.mark()), NLM_F_CREATE)?,
             // The queue `ingress` would take the filters of both hooks for its own.
             Err(RequestError::Kernel(Errno::EEXIST))
                 if Self::devices_with_queue()?.contains(&self.device) => {}
@@ -67,7 +66,7 @@ impl Filters {
         filter
             .attributes
             .push(TcAttribute::Options(options.map(TcOption::Bpf).into()));
-        let added = self.change(&Route::NewTrafficFilter(filter), NLM_F_CREATE | NLM_F_REPLACE);
+        let added = self.change(&Route::NewFilter(filter), NLM_F_CREATE | NLM_F_REPLACE);
         if added.is_err() {
             self.remove_unused_queue()?;
         }
@@ -90,16 +89,16 @@ impl Filters {
     pub(super) fn remove(&mut self) -> io::Result<()> {
         for hook in [Hook::Ingress, Hook::Egress] {
             if self.of_hook(hook)?.iter().any(|filter| self.is_own(filter)) {
-                self.change(&Route::DelTrafficFilter(self.message(hook)), 0)?;
+                self.change(&Route::DelFilter(self.message(hook)), 0)?;
             }
         }
         self.remove_unused_queue()
     }
 
     fn remove_unused_queue(&mut self) -> io::Result<()> {
-        let is_own = self.change(&Route::GetTrafficChain(self.mark()), 0).is_ok();
+        let is_own = self.change(&Route::GetChain(self.mark()), 0).is_ok();
         if is_own && self.of_hook(Hook::Ingress)?.is_empty() && self.of_hook(Hook::Egress)?.is_empty() {
-            self.change(&Route::DelQueueDiscipline(clsact(self.device)), 0)?;
+            self.change(&Route::DelQdisc(clsact(self.device)), 0)?;
         }
         Ok(())
     }
@@ -132,28 +131,24 @@ impl Filters {
     }
 
     fn of_hook(&mut self, hook: Hook) -> io::Result<Vec<TcMessage>> {
-        self.dump(Route::GetTrafficFilter(self.header(hook)))
+        self.dump(Route::GetFilter(self.header(hook)))
     }
 
     fn dump(&mut self, request: Route) -> io::Result<Vec<TcMessage>> {
         let mut found = Vec::new();
-        self.requests.run(&request, NLM_F_DUMP, |reply| {
+        self.requests.run(&encode(&request)?, NLM_F_DUMP, |reply| {
             // One that cannot be parsed belongs to others, and still counts.
-            found.push(
-                match NetlinkMessage::deserialize(reply.bytes).map(|message| message.payload) {
-                    Ok(NetlinkPayload::InnerMessage(
-                        Route::NewTrafficFilter(it) | Route::NewQueueDiscipline(it),
-                    )) => it,
-                    Ok(_) | Err(_) => TcMessage::default(),
-                },
-            );
+            found.push(match decode(reply.bytes) {
+                Some(Route::NewFilter(it) | Route::NewQdisc(it)) => it,
+                Some(_) | None => TcMessage::default(),
+            });
         })?;
         Ok(found)
     }
 
     fn change(&mut self, request: &Route, flags: u16) -> Result<(), RequestError> {
         self.requests
-            .run(request, NLM_F_ACK | flags, |_none| {})
+            .run(&encode(request)?, NLM_F_ACK | flags, |_none| {})
             .map(drop)
     }
 }

@@ -101,7 +101,7 @@ impl FlowTable {
 
     fn put(&mut self, mut flow: RawFlow, flags: u64, declined: io::ErrorKind) -> io::Result<bool> {
         flow.lease.asked = nanoseconds(monotonic_now());
-        match self.map.insert(flow.route.id, flow, flags) {
+        match self.map.insert(&flow.route.id, &flow, flags) {
             Ok(()) => Ok(true),
             Err(MapError::SyscallError(error)) if error.io_error.kind() == declined => Ok(false),
             Err(error) => Err(to_io_error(&error)),

@@ -12,7 +12,7 @@ use std::{fmt, io};
 
 use aya::Ebpf;
 use aya::maps::MapInfo;
-use aya::programs::tc::{SchedClassifierLink, TcAttachOptions};
+use aya::programs::tc::{SchedClassifierLink, TcAttach};
 use aya::programs::{LinkOrder, ProgramFd, ProgramInfo, SchedClassifier, TcAttachType, loaded_programs};
 use model::IfName;
 use nix::errno::Errno;
@@ -122,17 +122,15 @@ impl Programs {
 
     /// Puts the programs on a device for as long as the result and this process live
     pub fn link(&mut self, device: &IfName, role: Role) -> io::Result<AcceleratedPort> {
+        let index = if_nametoindex(device.as_str())?;
         let mut link = |hook| {
             let program = program(&mut self.object, role, hook)?;
             let order = match hook {
                 Hook::Egress => LinkOrder::first(),
                 Hook::Ingress => LinkOrder::last(),
             };
-            let link = program.attach_with_options(
-                device.as_str(),
-                hook.into(),
-                TcAttachOptions::TcxOrder(order),
-            )?;
+            let attach_type = hook.into();
+            let link = program.attach(index, TcAttach::Tcx { attach_type, order })?;
             Ok::<_, Box<dyn Error>>(program.take_link(link)?)
         };
         let [egress, ingress] = HOOKS.map(|hook| link(hook).map_err(|error| to_io_error(&*error)));
@@ -291,7 +289,7 @@ fn handle_of(switch: &IfName) -> u32 {
 }
 
 fn list(device: &IfName, hook: Hook) -> io::Result<Vec<ProgramInfo>> {
-    let listed = SchedClassifier::query_tcx(device.as_str(), hook.into());
+    let listed = SchedClassifier::query_tcx(if_nametoindex(device.as_str())?, hook.into());
     listed
         .map(|(_revision, programs)| programs)
         .map_err(|error| to_io_error(&error))

@@ -62,7 +62,7 @@ impl HopTable {
         self.admitted.insert(slot, (*hop, total(&self.counters, slot)?));
         self.write(slot, hop, true)?;
         self.slots
-            .insert(hop.0.key, slot, 0)
+            .insert(&hop.0.key, &slot, 0)
             .map_err(|error| to_io_error(&error))?;
         Ok(true)
     }
@@ -109,7 +109,9 @@ impl HopTable {
             ..RawHop::default()
         };
         state.lease.asked = nanoseconds(monotonic_now());
-        self.hops.set(slot, state, 0).map_err(|error| to_io_error(&error))
+        self.hops
+            .set(slot, &state, 0)
+            .map_err(|error| to_io_error(&error))
     }
 }
 

@@ -72,10 +72,9 @@ fn load_object(tunnels: AcceleratedTunnels) -> Result<Loaded, Box<dyn Error>> {
     let is_shared = u8::from(tunnels.is_shared);
     let cpus = aya::util::nr_cpus().map_err(|(_path, error)| error)?;
     let mut object = EbpfLoader::new()
-        .btf(None)
         .map_max_entries("flows", FlowTable::CAPACITY)
         .map_max_entries("tails", TailTable::CAPACITY)
-        .map_max_entries("lanes", LANES_PER_CPU * u32::try_from(cpus)?)
+        .map_max_entries("lanes", LANES_PER_CPU * cpus.get())
         .override_global("seed", &seed, true)
         .override_global("vxlan_port", &tunnels.port, true)
         .override_global("is_tunnel_shared", &is_shared, true)

@@ -71,7 +71,7 @@ impl TailTable {
                 headers: route.before,
                 ..RawTail::default()
             };
-            let inserted = self.0.insert(id, tail, BPF_ANY);
+            let inserted = self.0.insert(&id, &tail, BPF_ANY);
             inserted.map_err(|error| to_io_error(&error))?;
         }
         Ok(())

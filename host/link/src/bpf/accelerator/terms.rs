@@ -115,7 +115,9 @@ impl Terms {
 
     /// Puts the changes into force
     pub fn write(&mut self) -> io::Result<()> {
-        self.map.set(0, self.next, 0).map_err(|error| to_io_error(&error))
+        self.map
+            .set(0, &self.next, 0)
+            .map_err(|error| to_io_error(&error))
     }
 }
 

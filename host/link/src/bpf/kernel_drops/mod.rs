@@ -99,12 +99,9 @@ impl KernelDrops {
 
 /// Loads and attaches the program, for the kernel with these types
 fn load(types: &[u8]) -> Result<(Counts, RawTracePointLink), Box<dyn Error>> {
-    // A new loader reads the types too, but ignores a failure: the program would then read at wrong offsets.
-    let mut loader = EbpfLoader::new();
-    loader.btf(None);
     let types = Btf::parse(types, Endianness::default())?;
-    let mut object = loader
-        .btf(Some(&types))
+    let mut object = EbpfLoader::new()
+        .btf(&types)
         .map_max_entries("drops", ENTRIES)
         .load(aya::include_bytes_aligned!("count.bpf.o"))?;
     let program = object

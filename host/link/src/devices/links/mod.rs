@@ -11,7 +11,7 @@ use rtnetlink::packet_core::{NLM_F_APPEND, NLM_F_CREATE, NLM_F_EXCL};
 use rtnetlink::packet_route::RouteNetlinkMessage;
 use rtnetlink::packet_route::address::{AddressHeaderFlags, AddressMessage};
 use rtnetlink::packet_route::link::{InfoBridge, LinkAttribute, LinkMessage, Prop};
-use rtnetlink::packet_route::nsid::{NsidAttribute, NsidMessage};
+use rtnetlink::packet_route::nsid::{NsIdAttribute, NsIdMessage};
 use rtnetlink::{AddressMessageBuilder, LinkBridge, LinkBridgePort, LinkUnspec, LinkVeth};
 use tokio::sync::{Mutex, OnceCell};
 
@@ -168,6 +168,7 @@ impl Links {
         let born = LinkBridge::new(name.as_str())
             .mtu(mtu ^ 1)
             .mcast_snooping(false)
+            .up()
             .build();
         self.create(born).await.unless_exists()?;
         let bridge = self.of_kind(name, LinkKind::Bridge).await?;
@@ -176,15 +177,19 @@ impl Links {
         // Linux has this limit since version 6.7.
         let _older = self.set_bridge_port(limited.build()).await;
         if bridge.mtu != mtu {
-            self.set(LinkUnspec::new_with_index(bridge.index).mtu(mtu).build())
+            self.set(LinkUnspec::new_with_ifindex(bridge.index).mtu(mtu).build())
                 .await?;
         }
         if let Some(mac) = mac.or(bridge.mac) {
             let address = mac.octets().to_vec();
-            self.set(LinkUnspec::new_with_index(bridge.index).address(address).build())
-                .await?;
+            self.set(
+                LinkUnspec::new_with_ifindex(bridge.index)
+                    .address(address)
+                    .build(),
+            )
+            .await?;
         }
-        self.set(LinkUnspec::new_with_index(bridge.index).up().build())
+        self.set(LinkUnspec::new_with_ifindex(bridge.index).up().build())
             .await?;
         self.of_kind(name, LinkKind::Bridge).await
     }
@@ -208,8 +213,13 @@ impl Links {
             .unless_exists()?;
         for end in [name, peer] {
             let index = self.of_kind(end, LinkKind::Veth).await?.index;
-            self.set(LinkUnspec::new_with_index(index).mtu(u32::from(mtu)).up().build())
-                .await?;
+            self.set(
+                LinkUnspec::new_with_ifindex(index)
+                    .mtu(u32::from(mtu))
+                    .up()
+                    .build(),
+            )
+            .await?;
         }
         Ok(())
     }
@@ -217,24 +227,25 @@ impl Links {
     /// Activates a device
     pub async fn ensure_up(&self, name: &IfName) -> Result<(), NetlinkError> {
         let index = self.existing(name).await?;
-        self.set(LinkUnspec::new_with_index(index).up().build()).await
+        self.set(LinkUnspec::new_with_ifindex(index).up().build()).await
     }
 
     /// Deactivates a device
     pub async fn ensure_down(&self, name: &IfName) -> Result<(), NetlinkError> {
         let index = self.existing(name).await?;
-        self.set(LinkUnspec::new_with_index(index).down().build()).await
+        self.set(LinkUnspec::new_with_ifindex(index).down().build()).await
     }
 
     /// Renames a device, which may deactivate it for a moment
     pub async fn rename(&self, index: u32, name: &IfName) -> Result<(), NetlinkError> {
-        let rename = || LinkUnspec::new_with_index(index).name(name.to_string()).build();
+        let rename = || LinkUnspec::new_with_ifindex(index).name(name.to_string()).build();
         match self.set(rename()).await {
             // Before Linux 6.2 the device must be down.
             Err(error) if error.errno() == Some(Errno::EBUSY) => {
-                self.set(LinkUnspec::new_with_index(index).down().build()).await?;
+                self.set(LinkUnspec::new_with_ifindex(index).down().build())
+                    .await?;
                 self.set(rename()).await?;
-                self.set(LinkUnspec::new_with_index(index).up().build()).await
+                self.set(LinkUnspec::new_with_ifindex(index).up().build()).await
             }
             other => other,
         }
@@ -243,7 +254,7 @@ impl Links {
     /// Sets the MTU of a device
     pub async fn set_mtu(&self, name: &IfName, mtu: u16) -> Result<(), NetlinkError> {
         let index = self.existing(name).await?;
-        self.set(LinkUnspec::new_with_index(index).mtu(u32::from(mtu)).build())
+        self.set(LinkUnspec::new_with_ifindex(index).mtu(u32::from(mtu)).build())
             .await
     }
 
@@ -251,7 +262,7 @@ impl Links {
     pub async fn set_mac(&self, name: &IfName, mac: Mac) -> Result<(), NetlinkError> {
         let index = self.existing(name).await?;
         self.set(
-            LinkUnspec::new_with_index(index)
+            LinkUnspec::new_with_ifindex(index)
                 .address(mac.octets().to_vec())
                 .build(),
         )
@@ -279,7 +290,7 @@ impl Links {
     pub async fn set_master(&self, name: &IfName, master: Option<u32>) -> Result<(), NetlinkError> {
         let index = self.existing(name).await?;
         self.set(
-            LinkUnspec::new_with_index(index)
+            LinkUnspec::new_with_ifindex(index)
                 .controller(master.unwrap_or(0))
                 .build(),
         )
@@ -394,7 +405,7 @@ impl Links {
 
     /// Removes the device with this index; `false` if it does not exist
     pub async fn delete_index(&self, index: u32) -> Result<bool, NetlinkError> {
-        let message = LinkUnspec::new_with_index(index).build();
+        let message = LinkUnspec::new_with_ifindex(index).build();
         self.rtnl
             .change(RouteNetlinkMessage::DelLink(message), 0)
             .await
@@ -404,7 +415,7 @@ impl Links {
     pub(crate) async fn add_address_at(&self, index: u32, address: IpNetwork) -> Result<bool, NetlinkError> {
         let mut message = address_message(index, address);
         if address.is_ipv6() {
-            message.header.flags |= AddressHeaderFlags::Nodad;
+            message.header.flags |= AddressHeaderFlags::NoDad;
         }
         self.rtnl
             .change(
@@ -445,14 +456,14 @@ impl Links {
     /// Returns the kernel's id of another namespace in this one, if it has any
     pub(crate) async fn netns_number(&self, other: &Netns) -> Result<Option<i32>, NetlinkError> {
         let fd = u32::try_from(other.as_fd().as_raw_fd()).expect("an open descriptor is not negative");
-        let mut message = NsidMessage::default();
-        message.attributes.push(NsidAttribute::Fd(fd));
+        let mut message = NsIdMessage::default();
+        message.attributes.push(NsIdAttribute::Fd(fd));
         let reply = self.rtnl.fetch(RouteNetlinkMessage::GetNsId(message)).await?;
         let RouteNetlinkMessage::NewNsId(reply) = reply else {
             return Ok(None);
         };
         for attribute in &reply.attributes {
-            if let NsidAttribute::Id(id) = attribute
+            if let NsIdAttribute::Id(id) = attribute
                 && *id >= 0
             {
                 return Ok(Some(*id));
@@ -534,11 +545,11 @@ impl Links {
 pub(crate) fn address_message(index: u32, address: IpNetwork) -> AddressMessage {
     match address {
         IpNetwork::V4(v4) => AddressMessageBuilder::<std::net::Ipv4Addr>::new()
-            .index(index)
+            .ifindex(index)
             .address(v4.ip(), v4.prefix())
             .build(),
         IpNetwork::V6(v6) => AddressMessageBuilder::<std::net::Ipv6Addr>::new()
-            .index(index)
+            .ifindex(index)
             .address(v6.ip(), v6.prefix())
             .build(),
     }

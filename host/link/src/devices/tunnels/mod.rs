@@ -116,7 +116,7 @@ impl Links {
                 tunnel.remote,
             ));
             self.rtnl.change(entry, NLM_F_CREATE | NLM_F_APPEND).await?;
-            self.set(LinkUnspec::new_with_index(index).up().build()).await
+            self.set(LinkUnspec::new_with_ifindex(index).up().build()).await
         };
         if let Err(error) = set_up.await {
             let _original_error_counts = self.delete_index(index).await;
@@ -156,7 +156,7 @@ impl Links {
         before: Option<TunnelUse>,
         after: Option<TunnelUse>,
     ) -> Result<(), NetlinkError> {
-        let device = || LinkUnspec::new_with_index(index);
+        let device = || LinkUnspec::new_with_ifindex(index);
         match (before, after) {
             (_, None) => self.set(device().nocontroller().build()).await,
             (Some(_), Some(purpose)) => self.set_port(index, purpose).await,
@@ -352,15 +352,13 @@ fn destination(message: &NeighbourMessage, own: Option<Vni>) -> Option<(Vni, IpA
             is_default = *mac == Mac::ZERO.octets();
         } else if let NeighbourAttribute::Vni(id) = attribute {
             vni = Some(Vni::truncated(*id));
-        } else if let NeighbourAttribute::Destination(NeighbourAddress::Other(bytes)) = attribute {
-            // Entries of bridges have addresses of any family.
-            let v4 = <[u8; 4]>::try_from(bytes.as_slice()).map(IpAddr::from);
-            address = v4
-                .or_else(|_| <[u8; 16]>::try_from(bytes.as_slice()).map(IpAddr::from))
-                .ok();
+        } else if let NeighbourAttribute::Destination(NeighbourAddress::Inet(ip)) = attribute {
+            address = Some(IpAddr::V4(*ip));
+        } else if let NeighbourAttribute::Destination(NeighbourAddress::Inet6(ip)) = attribute {
+            address = Some(IpAddr::V6(*ip));
         }
     }
-    Some((vni?, address?)).filter(|_| is_default)
+    is_default.then_some((vni?, address?))
 }
 
 #[cfg(test)]

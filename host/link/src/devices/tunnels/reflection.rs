@@ -4,9 +4,9 @@ use model::{IfName, Mac};
 use rtnetlink::packet_core::{NLM_F_CREATE, NLM_F_EXCL, NLM_F_REPLACE};
 use rtnetlink::packet_route::RouteNetlinkMessage;
 use rtnetlink::packet_route::tc::{
-    TcAction, TcActionAttribute, TcActionMirror, TcActionMirrorOption, TcActionOption, TcActionType,
-    TcAttribute, TcFilterU32, TcFilterU32Option, TcHandle, TcMessage, TcMirror, TcMirrorActionType, TcOption,
-    TcU32Key, TcU32Selector, TcU32SelectorFlags,
+    TcAction, TcActionAttribute, TcActionGeneric, TcActionMirror, TcActionMirrorOption, TcActionOption,
+    TcActionType, TcAttribute, TcFilterU32, TcFilterU32Option, TcHandle, TcMessage, TcMirror,
+    TcMirrorActionType, TcOption, TcU32Key, TcU32Selector, TcU32SelectorFlags,
 };
 
 use super::{Tunnel, entry_to_remote};
@@ -34,8 +34,8 @@ impl Links {
             )
             .await?;
         for message in [
-            RouteNetlinkMessage::NewQueueDiscipline(clsact(index)),
-            RouteNetlinkMessage::NewTrafficFilter(echo_filter(index, mac, ethertype)),
+            RouteNetlinkMessage::NewQdisc(clsact(index)),
+            RouteNetlinkMessage::NewFilter(echo_filter(index, mac, ethertype)),
         ] {
             self.rtnl
                 .change(message, NLM_F_CREATE | NLM_F_EXCL)
@@ -51,7 +51,7 @@ impl Links {
     /// so goes to the server behind a NAT. The copy loses both on its way from the tunnel's egress to the bridge's
     /// ingress. The stack ignores the copies of errors from other hosts, whose frames are not addressed to the tunnel.
     pub async fn copy_mtu_errors(&self, name: &IfName, tunnel: u32, bridge: u32) -> Result<(), NetlinkError> {
-        let queue = RouteNetlinkMessage::NewQueueDiscipline(clsact(tunnel));
+        let queue = RouteNetlinkMessage::NewQdisc(clsact(tunnel));
         self.rtnl
             .change(queue, NLM_F_CREATE | NLM_F_EXCL)
             .await
@@ -93,11 +93,11 @@ impl Links {
     ) -> Result<(), NetlinkError> {
         let _missing = self
             .rtnl
-            .change(RouteNetlinkMessage::DelTrafficFilter(filter.clone()), 0)
+            .change(RouteNetlinkMessage::DelFilter(filter.clone()), 0)
             .await;
         filter.attributes = attributes;
         self.rtnl
-            .change(RouteNetlinkMessage::NewTrafficFilter(filter), NLM_F_CREATE)
+            .change(RouteNetlinkMessage::NewFilter(filter), NLM_F_CREATE)
             .await
     }
 }
@@ -125,9 +125,8 @@ fn key(offset: i32, value: u32, mask: u32) -> TcU32Key {
 fn attributes(keys: &[TcU32Key], input: Option<&IfName>, action: TcAction) -> Vec<TcAttribute> {
     let mut selector = TcU32Selector::default();
     selector.flags = TcU32SelectorFlags::Terminal;
-    selector.nkeys = keys.len() as u8;
     selector.keys = keys.into();
-    let input = input.map(|name| TcFilterU32Option::Indev(format!("{name}\0").into_bytes()));
+    let input = input.map(|name| TcFilterU32Option::InDev(name.to_string()));
     let options = [
         TcFilterU32Option::Selector(selector),
         TcFilterU32Option::Action(vec![action]),
@@ -144,14 +143,13 @@ pub(crate) fn send_by(index: u32) -> TcAction {
 }
 
 fn mirred(kind: TcMirrorActionType, index: u32, verdict: TcActionType) -> TcAction {
-    let mut redirect = TcMirror::default();
-    redirect.eaction = kind;
-    redirect.ifindex = index;
-    redirect.generic.action = verdict;
+    let mut generic = TcActionGeneric::default();
+    generic.action = verdict;
+    let redirect = TcMirror::new(generic, kind, index);
     let mut action = TcAction::default();
     action.attributes = vec![
         TcActionAttribute::Kind(TcActionMirror::KIND.to_owned()),
-        TcActionAttribute::Options(vec![TcActionOption::Mirror(TcActionMirrorOption::Parms(
+        TcActionAttribute::Options(vec![TcActionOption::Mirror(TcActionMirrorOption::Params(
             redirect,
         ))]),
     ];

@@ -72,7 +72,7 @@ impl Links {
 
     /// Adds or moves an entry that no frame changes
     pub async fn pin_station(&self, mac: Mac, port: u32) -> Result<(), NetlinkError> {
-        self.put_station(key(port, mac), NeighbourState::Noarp, NeighbourFlags::Sticky)
+        self.put_station(key(port, mac), NeighbourState::NoArp, NeighbourFlags::Sticky)
             .await
     }
 
@@ -121,6 +121,6 @@ fn decode(message: &RouteNetlinkMessage, bridge: u32) -> Option<BridgeStation> {
         mac: Mac::new(mac),
         port: entry.header.ifindex,
         is_sticky: entry.header.flags.contains(NeighbourFlags::Sticky),
-        is_static: entry.header.state == NeighbourState::Noarp,
+        is_static: entry.header.state == NeighbourState::NoArp,
     })
 }

@@ -10,11 +10,11 @@ use std::io;
 use std::os::fd::{AsFd as _, AsRawFd, OwnedFd};
 
 use netlink::Messages;
+use netlink_sys::Socket;
+use netlink_sys::protocols::{NETLINK_NETFILTER, NETLINK_ROUTE, NETLINK_XFRM};
 use nix::errno::Errno;
 use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags, EpollTimeout};
 use nix::sys::socket::{MsgFlags, recv};
-use rtnetlink::sys::Socket;
-use rtnetlink::sys::protocols::{NETLINK_NETFILTER, NETLINK_ROUTE, NETLINK_XFRM};
 
 use self::legacy_lock::LegacyLock;
 use self::routing::Stations;

@@ -5,12 +5,13 @@ use std::io;
 use std::net::Ipv6Addr;
 
 use netlink::{Message, Messages, Requests, attribute};
+use netlink_sys::protocols::NETLINK_ROUTE;
 use rtnetlink::packet_core::NLM_F_DUMP;
 use rtnetlink::packet_route::neighbour::NeighbourMessage;
 use rtnetlink::packet_route::{AddressFamily, RouteNetlinkMessage};
-use rtnetlink::sys::protocols::NETLINK_ROUTE;
 
 use super::{Changes, SENDER_OFFSET, WatchedDevices};
+use crate::rtnl::encode;
 
 pub(super) const DEVICE_GROUPS: [u32; 5] = [
     libc::RTNLGRP_LINK,
@@ -53,7 +54,8 @@ impl Stations {
         for family in [AddressFamily::Unspec, AddressFamily::Bridge] {
             let mut all = NeighbourMessage::default();
             all.header.family = family;
-            requests.run(&RouteNetlinkMessage::GetNeighbour(all), NLM_F_DUMP, |message| {
+            let request = encode(&RouteNetlinkMessage::GetNeighbour(all))?;
+            requests.run(&request, NLM_F_DUMP, |message| {
                 if let Some(station) = Station::of(&message, switch) {
                     stations.update(&station);
                 }

@@ -5,7 +5,6 @@
 )]
 
 use model::IfName;
-use rtnetlink::packet_core::Nla as _;
 use rtnetlink::packet_route::link::{InfoData, InfoTun, LinkAttribute, LinkInfo, LinkMessage};
 
 use super::TapError;
@@ -33,18 +32,23 @@ impl Device {
         if state::link(&link).is_none_or(|state| state.kind != LinkKind::Tun) {
             return Err(TapError::OtherKind(name.clone()));
         }
-        // A TAP has a carrier only while a queue is open.
-        let open = |a: &LinkAttribute| matches!(a, LinkAttribute::Carrier(carrier) if *carrier != 0);
-        let setting = |kind| setting(&link, kind);
-        Ok(Some(Self {
+        let mut device = Self {
             index: link.header.index,
-            open: link.attributes.iter().any(open),
-            owner: setting(IFLA_TUN_OWNER),
-            queues: [IFLA_TUN_NUM_QUEUES, IFLA_TUN_NUM_DISABLED_QUEUES]
-                .into_iter()
-                .filter_map(setting)
-                .fold(0, u32::saturating_add),
-        }))
+            // A TAP has a carrier only while a queue is open.
+            open: link.attributes.contains(&LinkAttribute::Carrier(true)),
+            owner: None,
+            queues: 0,
+        };
+        for setting in settings(&link) {
+            match *setting {
+                InfoTun::Owner(user) => device.owner = Some(user),
+                InfoTun::NumQueues(count) | InfoTun::NumDisabledQueues(count) => {
+                    device.queues = device.queues.saturating_add(count);
+                }
+                _ => {}
+            }
+        }
+        Ok(Some(device))
     }
 
     /// Removes the device; the files of its queues stay open, but are no longer connected to a device
@@ -54,8 +58,8 @@ impl Device {
     }
 }
 
-/// Returns a 32-bit attribute of `IFLA_INFO_DATA`
-fn setting(link: &LinkMessage, kind: u16) -> Option<u32> {
+/// Returns the attributes of `IFLA_INFO_DATA`
+fn settings(link: &LinkMessage) -> impl Iterator<Item = &InfoTun> {
     let infos = link.attributes.iter().filter_map(|attribute| match attribute {
         LinkAttribute::LinkInfo(infos) => Some(infos),
         _ => None,
@@ -64,17 +68,5 @@ fn setting(link: &LinkMessage, kind: u16) -> Option<u32> {
         LinkInfo::Data(InfoData::Tun(settings)) => Some(settings),
         _ => None,
     });
-    settings.flatten().find_map(|setting| match setting {
-        InfoTun::Other(nla) if nla.kind() == kind && nla.value_len() == size_of::<u32>() => {
-            let mut value = [0; size_of::<u32>()];
-            nla.emit_value(&mut value);
-            Some(u32::from_ne_bytes(value))
-        }
-        _ => None,
-    })
+    settings.flatten()
 }
-
-// linux/if_link.h
-const IFLA_TUN_OWNER: u16 = 1;
-const IFLA_TUN_NUM_QUEUES: u16 = 8;
-const IFLA_TUN_NUM_DISABLED_QUEUES: u16 = 9;

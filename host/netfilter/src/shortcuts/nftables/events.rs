@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use netlink::{Message, Messages};
-use rtnetlink::packet_core::NLM_F_APPEND;
+use netlink_packet_core::NLM_F_APPEND;
 
 use super::objects::{Attributes, ChainHeader, Element, TableName, is_dormant};
 use super::uapi::*;

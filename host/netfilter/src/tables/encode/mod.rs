@@ -15,7 +15,7 @@ use netlink::netfilter::nftables::{
     SetElementFlags, SetElementList, SetElementMessage, SetFlags, SetMessage, TableAttribute, TableFlags,
     TableMessage,
 };
-use rtnetlink::packet_core::DefaultNla;
+use netlink_packet_core::DefaultNla;
 
 use self::uapi::*;
 use super::TableError;

@@ -6,7 +6,7 @@ use netlink::netfilter::nftables::{
     self, Bitwise, Cmp, DataAttribute, Expressions, Immediate, Lookup, Meta, MetaKey, Operator, Payload,
     Register, VerdictAttribute,
 };
-use rtnetlink::packet_core::DefaultNla;
+use netlink_packet_core::DefaultNla;
 
 use super::uapi::*;
 use crate::tables::TableError;

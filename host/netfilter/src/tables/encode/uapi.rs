@@ -1,6 +1,6 @@
 //! Attributes of linux/netfilter/nf_tables.h for which netlink-packet-netfilter has no types.
 
-use rtnetlink::packet_core::{DefaultNla, Emitable as _, NLA_F_NESTED};
+use netlink_packet_core::{DefaultNla, Emitable as _, NLA_F_NESTED};
 
 pub(super) const NFTA_CT_DREG: u16 = 1;
 pub(super) const NFTA_CT_KEY: u16 = 2;

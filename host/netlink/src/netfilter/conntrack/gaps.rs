@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use rtnetlink::packet_core::NLM_F_ECHO;
+use netlink_packet_core::NLM_F_ECHO;
 
 use super::*;
 

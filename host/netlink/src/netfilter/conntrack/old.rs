@@ -3,8 +3,8 @@
 use std::io;
 use std::net::SocketAddr;
 
+use netlink_packet_core::{NLA_F_NESTED, NLM_F_ACK, NLM_F_CREATE, NLM_F_EXCL};
 use nix::errno::Errno;
-use rtnetlink::packet_core::{NLA_F_NESTED, NLM_F_ACK, NLM_F_CREATE, NLM_F_EXCL};
 
 use super::gaps::{ignore_window, is_established, is_plain};
 use super::{
