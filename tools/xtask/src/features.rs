@@ -8,13 +8,15 @@ use crate::build::{PRODUCT, Workspace};
 use crate::command::{cargo, output};
 
 /// Features that only tests and tools select, and that cannot change what a program of the product does
-const HARMLESS: [&str; 6] = [
+const HARMLESS: [&str; 7] = [
     // They add macros, traits or functions that the product does not use.
     "derive_more",
     "derive_more-impl",
     "fastrand/default",
     "rustix/fs",
     "syn",
+    // It is empty.
+    "nix/default",
     // The clock is real unless a test pauses it. Without the feature, tokio and all above it would be compiled twice.
     "tokio/test-util",
 ];

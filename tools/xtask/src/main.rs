@@ -71,6 +71,10 @@ mod threads;
 mod unit_tests;
 mod vagrant;
 
+// The manifest says why it is needed; without this line, each build would warn that it is unused.
+#[cfg(test)]
+use gungraun as _;
+
 use self::guest::{Guest, KernelOf, UserMode, WHOLE_RUN};
 use self::runs::Backend;
 
