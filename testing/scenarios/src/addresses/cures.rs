@@ -3,7 +3,7 @@
 use std::fs;
 
 use anyhow::{Result, ensure};
-use api::{IpamState, ProblemKind};
+use api::{IpamState, Problem, ProblemKind};
 use lab::fault::{self, Fault, Traffic};
 use lab::topology::{Host, Lab};
 use lab::wait::{Look, PATIENCE, wait_for, wait_until};
@@ -188,7 +188,19 @@ fn of_a_split(lab: &mut Lab) -> Result<()> {
         host.launch(&Launch::plain().peer(peer.address()?))
     };
     upgrade(&host1, &host3)?;
-    wait_problem(&host1, ProblemKind::AddressConflict, "upgrade all hosts")?;
+    // The random names decide who refuses whose data. If only the earlier hosts refuse, this one sees no cause, and
+    // reports after a minute that the copies differ.
+    wait_for("host1 advises the upgrade", 2 * PATIENCE, || {
+        let problems = host1.status()?.problems;
+        let advises = |problem: &Problem| match problem.kind == ProblemKind::AddressConflict {
+            true => problem.message.contains("upgrade all hosts"),
+            false => problem.message.contains("run the same version on both"),
+        };
+        Ok(match problems.iter().any(advises) {
+            true => Look::Done(()),
+            false => Look::NotYet(format!("{problems:?}")),
+        })
+    })?;
     upgrade(&host2, &host1)?;
     upgrade(&host3, &host1)?;
     ends_healthy(lab, &[&host1, &host2, &host3], "last")

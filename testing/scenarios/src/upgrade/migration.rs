@@ -72,8 +72,10 @@ fn act(lab: &mut Lab) -> Result<()> {
     first.run("teardown", &db, &shop)?;
     let db_address = start(first, &db, &shop)?;
     docker.proxied().output(&["restart", "--time=0", "cache"])?;
-    let listed = host1.ctl(&["ps", "-o", "wide"])?;
-    ensure!(listed.matches("app=db").count() == 2, "{listed}");
+    // Without a policy, a start does not wait for the labels.
+    wait_until("both restarted containers have their labels", PATIENCE, || {
+        Ok(host1.ctl(&["ps", "-o", "wide"])?.matches("app=db").count() == 2)
+    })?;
 
     let client = lab.container("client")?;
     start(second, &client, &second.create(&json!({"name": "shop"}))?)?;
