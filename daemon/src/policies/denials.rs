@@ -74,7 +74,9 @@ impl Policies {
             .iter()
             .rev()
             .take_while(|(_opening, denial)| denial.unix_ms.abs_diff(unix_ms) < QUIET);
-        if recent.any(|(known, _denial)| *known == opening)
+        let last = recent.find(|(known, _denial)| *known == opening);
+        let was_allowed = last.map(|(_opening, denial)| denial.verdict.allowed);
+        if is_repeat(was_allowed, || in_force.judge(opening).allowed)
             || !denials
                 .bucket
                 .get_or_insert_with(|| Bucket::full(EVENTS, now))
@@ -125,6 +127,14 @@ impl Policies {
     }
 }
 
+/// Returns true if a connection's recent event, whose verdict is `was_allowed`, makes another one needless
+///
+/// Rules drop packets before their round is published. Until then, the verdict is that of the earlier rules, and names
+/// no policy. Such an event must not hide the one that has the reason.
+fn is_repeat(was_allowed: Option<bool>, is_allowed: impl FnOnce() -> bool) -> bool {
+    was_allowed.is_some_and(|was_allowed| !was_allowed || is_allowed())
+}
+
 /// Returns the line of the log for a denial, with the reason of each end that forbids the connection
 fn describe(opening: Opening, denial: &Denial) -> String {
     let verdict = &denial.verdict;
@@ -159,6 +169,20 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn an_event_without_a_reason_does_not_hide_one_with_it() {
+        for (was_allowed, is_allowed, expected) in [
+            (None, false, false),
+            (Some(false), false, true),
+            (Some(false), true, true),
+            (Some(true), true, true),
+            (Some(true), false, false),
+        ] {
+            let found = is_repeat(was_allowed, || is_allowed);
+            assert_eq!(found, expected, "{was_allowed:?}, then {is_allowed}");
+        }
+    }
 
     #[test]
     fn a_line_has_both_ends_and_the_policy() {
