@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use api::{Denial, DualStackDenial, PolicyMode, PortProtocol};
@@ -29,10 +30,14 @@ pub(super) const KEPT: usize = 256;
 const QUIET: u64 = 10_000;
 /// Number of ports with a counter of their own
 const PORTS: usize = 256;
+/// Number of denials that can wait for the end of a round
+const EARLY: usize = 1024;
 
 #[derive(Debug, Default)]
 pub(super) struct Denials {
     latest: VecDeque<(Opening, Denial)>,
+    /// Denials by the rules of the running round; none between rounds
+    early: Option<Vec<Opening>>,
     bucket: Option<Bucket>,
     lines: Option<Bucket>,
     /// Number of reported packets without a line since the last summary
@@ -55,7 +60,31 @@ impl Policies {
     }
 
     pub(super) fn record_denial(&self, opening: Opening) {
-        self.record_denial_in(opening, &self.in_force());
+        let in_force = self.in_force();
+        let mut denials = lock(&self.0.denials);
+        match &mut denials.early {
+            Some(early) if early.len() == EARLY => denials.unlogged += 1,
+            // The rules of a round drop packets before it is published, and only that round has the reason.
+            Some(early) if in_force.judge(opening).allowed => early.push(opening),
+            Some(_) | None => {
+                drop(denials);
+                self.record_denial_in(opening, &in_force);
+            }
+        }
+    }
+
+    /// Holds back the denials that the published round cannot explain, until [`Self::publish`]
+    pub(super) fn begin_round(&self) {
+        lock(&self.0.denials).early = Some(Vec::new());
+    }
+
+    /// Publishes the result of a round, and records the denials that have waited for it
+    pub(super) fn publish(&self, in_force: &Arc<InForce>) {
+        self.0.in_force.send_replace(Arc::clone(in_force));
+        let early = lock(&self.0.denials).early.take();
+        for opening in early.into_iter().flatten() {
+            self.record_denial_in(opening, in_force);
+        }
     }
 
     pub(super) fn record_denial_in(&self, opening: Opening, in_force: &InForce) {
@@ -74,9 +103,7 @@ impl Policies {
             .iter()
             .rev()
             .take_while(|(_opening, denial)| denial.unix_ms.abs_diff(unix_ms) < QUIET);
-        let last = recent.find(|(known, _denial)| *known == opening);
-        let was_allowed = last.map(|(_opening, denial)| denial.verdict.allowed);
-        if is_repeat(was_allowed, || in_force.judge(opening).allowed)
+        if recent.any(|(known, _denial)| *known == opening)
             || !denials
                 .bucket
                 .get_or_insert_with(|| Bucket::full(EVENTS, now))
@@ -127,14 +154,6 @@ impl Policies {
     }
 }
 
-/// Returns true if a connection's recent event, whose verdict is `was_allowed`, makes another one needless
-///
-/// Rules drop packets before their round is published. Until then, the verdict is that of the earlier rules, and names
-/// no policy. Such an event must not hide the one that has the reason.
-fn is_repeat(was_allowed: Option<bool>, is_allowed: impl FnOnce() -> bool) -> bool {
-    was_allowed.is_some_and(|was_allowed| !was_allowed || is_allowed())
-}
-
 /// Returns the line of the log for a denial, with the reason of each end that forbids the connection
 fn describe(opening: Opening, denial: &Denial) -> String {
     let verdict = &denial.verdict;
@@ -169,20 +188,6 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-
-    #[test]
-    fn an_event_without_a_reason_does_not_hide_one_with_it() {
-        for (was_allowed, is_allowed, expected) in [
-            (None, false, false),
-            (Some(false), false, true),
-            (Some(false), true, true),
-            (Some(true), true, true),
-            (Some(true), false, false),
-        ] {
-            let found = is_repeat(was_allowed, || is_allowed);
-            assert_eq!(found, expected, "{was_allowed:?}, then {is_allowed}");
-        }
-    }
 
     #[test]
     fn a_line_has_both_ends_and_the_policy() {

@@ -144,10 +144,11 @@ impl Enforcer {
             if reason == Reason::Anything {
                 endpoints.mark_unchanged();
             }
+            self.policies.begin_round();
             let mut in_force = Arc::new(self.round(number, heard, reason).await);
             self.orient_newly_isolated(&in_force).await;
             self.policies.stand_in_for_newly_silent(&in_force);
-            inner.in_force.send_replace(Arc::clone(&in_force));
+            self.policies.publish(&in_force);
             loop {
                 self.policies
                     .announce(&mut self.records.changes, &in_force.snapshot)
@@ -173,7 +174,7 @@ impl Enforcer {
                         let PolicyGossip { snapshot, labels } = heard;
                         self.records.update(&snapshot, &inner.parts.store);
                         in_force = Arc::new(InForce { snapshot, labels, ..InForce::clone(&in_force) });
-                        inner.in_force.send_replace(Arc::clone(&in_force));
+                        self.policies.publish(&in_force);
                         continue;
                     }
                     Ok(()) = endpoints.changed() => match self.have_interfaces_changed() {

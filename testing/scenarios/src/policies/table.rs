@@ -2,6 +2,8 @@
 
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpListener, TcpStream, UdpSocket};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -161,7 +163,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     };
     let listener = db.namespace.enter(|| Ok(TcpListener::bind((db.address, 90))?))?;
     let (mut kept, mut ended) = (connect(far, db, &listener)?, connect(other, db, &listener)?);
-    apply(host2, &policies())?;
+    apply_under_attempts([host1, host2], other, db)?;
     ensure!(
         !passes(&mut ended, SILENCE)?,
         "a connection that is older than the policy goes on"
@@ -204,6 +206,35 @@ fn act(lab: &mut Lab) -> Result<()> {
         pays_nothing(host1).map(Look::Done)
     })?;
     detours::are_open(db, web, other).context("without policies")
+}
+
+/// Applies the policies while `client` keeps trying `db`; the first denial in the log of `near` must have its reason
+fn apply_under_attempts([near, far]: [&Host; 2], client: &Station, db: &Station) -> Result<()> {
+    let search = format!(
+        "grep --max-count=1 'policies denied udp/79 ' '{}'",
+        near.log_file().display()
+    );
+    let is_over = AtomicBool::new(false);
+    let keep_trying = || {
+        while !is_over.load(Ordering::Relaxed) {
+            // With a new port, each datagram is a new connection.
+            UdpSocket::bind((client.address, 0))?.send_to(b"?", (db.address, 79))?;
+            thread::sleep(Duration::from_millis(1));
+        }
+        Ok(())
+    };
+    let (line, _waited) = thread::scope(|scope| {
+        let attempts = scope.spawn(|| client.namespace.enter(keep_trying));
+        let line = apply(far, &policies())
+            .and_then(|_warnings| wait_for(&search, PATIENCE, || near.sh(&search).map(Look::Done)));
+        is_over.store(true, Ordering::Relaxed);
+        attempts.join().expect("the client has panicked").and(line)
+    })?;
+    ensure!(
+        line.contains("ingress of db: isolated by default/db"),
+        "the first denial has no reason: {line}"
+    );
+    Ok(())
 }
 
 fn pays_nothing(host: &Host) -> Result<()> {
