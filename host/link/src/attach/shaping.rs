@@ -14,11 +14,9 @@ use rtnetlink::packet_route::tc::{
 use crate::devices::links::Links;
 use crate::devices::tunnels::send_by;
 use crate::error::{NetlinkError, Tolerant as _};
+use crate::events::ingress_filters::INGRESS;
 
 const TOKEN_BUCKET: &str = "tbf";
-
-/// Handle of the queue for received frames, and parent of its filters
-const INGRESS: TcHandle = TcHandle::new(TcHandle::INGRESS.major, 0);
 
 /// Limits of a device
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

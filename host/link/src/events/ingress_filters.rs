@@ -12,6 +12,9 @@ use rtnetlink::packet_route::tc::{TcAttribute, TcHandle, TcMessage};
 use crate::devices::links::Links;
 use crate::error::NetlinkError;
 
+/// Handle of the queue for received frames
+pub(crate) const INGRESS: TcHandle = TcHandle::new(TcHandle::INGRESS.major, 0);
+
 /// Parent of the filters, with both the queues `ingress` and `clsact`
 pub(crate) const PARENT: TcHandle = TcHandle::new(TcHandle::INGRESS.major, TcHandle::MIN_INGRESS);
 
@@ -28,7 +31,7 @@ pub(crate) const CLSACT: &str = "clsact";
 pub(crate) fn clsact(index: u32) -> TcMessage {
     let mut qdisc = TcMessage::with_index(index.cast_signed());
     qdisc.header.parent = TcHandle::INGRESS;
-    qdisc.header.handle = TcHandle::new(PARENT.major, 0);
+    qdisc.header.handle = INGRESS;
     qdisc.attributes = vec![TcAttribute::Kind(CLSACT.to_owned())];
     qdisc
 }
