@@ -417,6 +417,9 @@ impl Drop for Cluster {
         for node in &self.nodes {
             node::keep_logs(node);
         }
+        if let Some(guest) = &self.guest {
+            let _best_effort = guest.sh(&self.control, &node::copying_logs(&guest.host));
+        }
     }
 }
 

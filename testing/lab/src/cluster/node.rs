@@ -97,12 +97,15 @@ pub(super) fn power_off(host: &Host) -> Result<()> {
 
 /// Copies the logs of the DaemonSet's pods to the files of the host
 pub(super) fn keep_logs(host: &Host) {
-    let log = host.files().join("weave-kube.log");
-    let script = format!(
-        "sort /var/log/pods/kube-system_weave-net-*/*/*.log | cut -d' ' -f4- >>{}",
-        log.display()
-    );
     if host.has_inside() {
-        let _best_effort = host.shell(&script);
+        let _best_effort = host.shell(&copying_logs(host));
     }
+}
+
+/// Returns the script for that
+pub(super) fn copying_logs(host: &Host) -> String {
+    format!(
+        "sort /var/log/pods/kube-system_weave-net-*/*/*.log | cut -d' ' -f4- >>{}",
+        host.files().join("weave-kube.log").display()
+    )
 }
