@@ -205,7 +205,9 @@ impl ControlPlane {
             NeighborOutput::Overloaded(peer, is_overloaded) => {
                 return self.set_overloaded(peer, is_overloaded, now);
             }
-            NeighborOutput::StillForwards(peer) => return self.mesh.still_forwards(peer, now),
+            NeighborOutput::StillForwards(peer, interval) => {
+                return self.mesh.still_forwards_every(peer, interval, now);
+            }
         };
         self.commands.push_back(command);
     }

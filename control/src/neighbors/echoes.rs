@@ -58,6 +58,11 @@ impl Echoes {
         self.is_silent = is_silent;
     }
 
+    /// Returns the interval for a silent neighbor
+    pub(super) fn interval(&self) -> Duration {
+        self.interval.max(self.pace)
+    }
+
     /// Handles a returned echo
     pub(super) const fn handle_echo(&mut self, now: Instant) {
         self.returned = Some(now);
@@ -65,7 +70,7 @@ impl Echoes {
 
     /// Returns true if the neighbor's kernel forwarded frames recently
     pub(super) fn are_returned(&self, now: Instant) -> bool {
-        let recently = |at| now.saturating_duration_since(at) < self.interval.max(self.pace) * MISSED;
+        let recently = |at| now.saturating_duration_since(at) < self.interval() * MISSED;
         self.returned.is_some_and(recently)
     }
 
@@ -80,7 +85,7 @@ impl Echoes {
         }
         self.next = now
             + if self.is_silent {
-                self.interval.max(self.pace)
+                self.interval()
             } else {
                 KEEPALIVE
             };

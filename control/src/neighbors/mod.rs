@@ -82,8 +82,8 @@ pub(crate) enum Output {
     PathChanged(PeerName),
     /// The neighbor has proved another address for its sleeve
     SleeveMoved(PeerName, SocketAddr),
-    /// The neighbor has no connection, but frames still reach its containers
-    StillForwards(PeerName),
+    /// The neighbor has no connection, but frames still reach its containers; this is repeated at the interval
+    StillForwards(PeerName, Duration),
     /// True while the link to the neighbor loses most packets, so that a silence does not mean that it is gone
     Overloaded(PeerName, bool),
 }

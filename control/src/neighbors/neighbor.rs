@@ -383,7 +383,7 @@ impl Neighbor {
         self.poll_echoes(outputs, now);
 
         if self.forwards_without_connection(settings, now) {
-            outputs.push_back(Output::StillForwards(self.peer));
+            outputs.push_back(Output::StillForwards(self.peer, self.echoes.interval()));
         }
         self.choose(settings, now);
         self.report_overload(outputs, now);

@@ -94,7 +94,7 @@ impl End {
                 Output::CloseSession(_)
                 | Output::PathChanged(_)
                 | Output::SleeveMoved(..)
-                | Output::StillForwards(_)
+                | Output::StillForwards(..)
                 | Output::Overloaded(..) => {}
             }
         }

@@ -41,6 +41,7 @@ pub(crate) struct Setup {
     pub(crate) underlay_mtu: u16,
     pub(crate) overlay_mtu: Option<u16>,
     pub(crate) dns_domain: Option<&'static str>,
+    pub(crate) heartbeat_interval: Duration,
 }
 
 impl Setup {
@@ -52,6 +53,7 @@ impl Setup {
         underlay_mtu: 1500,
         overlay_mtu: None,
         dns_domain: None,
+        heartbeat_interval: Duration::from_millis(500),
     };
 }
 
@@ -264,7 +266,7 @@ impl Host {
             encryption: setup.password,
             underlay_mtu: setup.underlay_mtu,
             overlay_mtu: setup.overlay_mtu.unwrap_or(fitting),
-            heartbeat_interval: Duration::from_millis(500),
+            heartbeat_interval: setup.heartbeat_interval,
             restart_grace: Timers::default().restart_grace,
             stop_grace: super::STOP_GRACE,
             ipam: self.ipam.clone(),

@@ -119,6 +119,31 @@ fn keeps_path_to_a_lost_neighbor_for_the_time_of_each_failure() {
 }
 
 #[test]
+fn keeps_path_to_a_stopped_neighbor_with_any_interval_of_heartbeats() {
+    for heartbeat_interval in [100, 2000, 2500, 3000, 10_000].map(ms) {
+        let setup = Setup {
+            heartbeat_interval,
+            ..USUAL
+        };
+        let mut world = World::pair(setup.clone(), setup);
+        world.wait("fastdp", ms(30_000), |world| world.path(0, 1, FASTDP));
+        world.run(ms(30_000));
+        world.stop(1, Departure::Restart);
+        let stopped_at = world.elapsed();
+        world.run(STOP_GRACE + SILENCE + heartbeat_interval * 2);
+        let paths = world.hosts[0].paths_to(&world.hosts[1]);
+        let removed = paths
+            .iter()
+            .find(|(at, path)| *at >= stopped_at && path.is_none());
+        let kept_for = removed.map(|(at, _path)| *at - stopped_at);
+        assert!(
+            kept_for.is_some_and(|time| time >= STOP_GRACE),
+            "with {heartbeat_interval:?}, the path is removed after {kept_for:?}"
+        );
+    }
+}
+
+#[test]
 fn power_loss_removes_the_path_within_two_seconds_at_any_time() {
     // Echoes are exchanged each minute, and after the return to fastdp.
     let step = sim::size(500, 100);

@@ -1,7 +1,7 @@
 //! Connections and neighbors: received bytes, messages, and lost connections.
 
 use std::net::SocketAddr;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use log::{Level, debug, log, warn};
 use model::{PeerName, bump, later};
@@ -291,7 +291,12 @@ impl Mesh {
     ///
     /// The neighbor is held as long as this is called again within [`Timers::silence`](crate::Timers::silence).
     pub fn still_forwards(&mut self, peer: PeerName, now: Instant) {
-        let until = later(now, self.config.timers.silence);
+        self.still_forwards_every(peer, Duration::ZERO, now);
+    }
+
+    /// Like [`Self::still_forwards`], for reports that come at this interval: the hold also outlasts two of them
+    pub fn still_forwards_every(&mut self, peer: PeerName, interval: Duration, now: Instant) {
+        let until = later(now, self.config.timers.silence.max(interval.saturating_mul(2)));
         self.change_neighbor(peer, Change::Forwards { until }, now);
         self.report_failures();
     }
