@@ -206,6 +206,15 @@ impl Cluster {
         }
     }
 
+    /// Keeps the logs of the DaemonSet's present pods for the diagnosis; kubelet deletes them with their pods
+    pub fn retain_logs(&self) {
+        let link =
+            "mkdir -p /var/log/old-pods && cp -aln /var/log/pods/kube-system_weave-net-* /var/log/old-pods";
+        for node in &self.nodes {
+            let _best_effort = self.on(node, link);
+        }
+    }
+
     /// Starts the kube-proxy of a node again in this mode, and waits until it has replaced its rules
     pub fn change_proxy(&self, node: &Host, mode: Proxy) -> Result<()> {
         let mode = mode.name();

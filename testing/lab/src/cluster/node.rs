@@ -105,7 +105,7 @@ pub(super) fn keep_logs(host: &Host) {
 /// Returns the script for that
 pub(super) fn copying_logs(host: &Host) -> String {
     format!(
-        "sort /var/log/pods/kube-system_weave-net-*/*/*.log | cut -d' ' -f4- >>{}",
+        "sort -u /var/log/*pods/kube-system_weave-net-*/*/*.log | cut -d' ' -f4- >>{}",
         host.files().join("weave-kube.log").display()
     )
 }

@@ -60,6 +60,7 @@ pub(crate) fn add_password(cluster: &Cluster) -> Result<()> {
 
 /// Replaces the pods of the DaemonSet, while one pod pings another every 10 ms
 fn update_under_pings(cluster: &Cluster, from: &Pod, to: Ipv4Addr) -> Result<Pings> {
+    cluster.retain_logs();
     let pinging = start_pings(from, to)?;
     cluster.sh("kubectl --namespace kube-system rollout restart daemonset weave-net")?;
     cluster.wait_for_network()?;
