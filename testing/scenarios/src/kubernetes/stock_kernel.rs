@@ -23,6 +23,11 @@ const INSTALL: &str = "helm template weave-net $PACKAGING/chart --namespace kube
     --set env.WEAVE_HEARTBEAT_INTERVAL=3s --set env.WEAVE_RESTART_GRACE=60s --set env.HANDOVER_TIMEOUT=600 \
     | sed -E 's/(periodSeconds|timeoutSeconds): .*/\\1: 60/' | kubectl apply --filename -";
 
+/// Keeps VXLAN out of conntrack. weaved does not beside the rules of IPVS, and a full table may evict the tunnel's entries.
+const UNTRACK_VXLAN: &str = "nft 'add table ip untracked
+    add chain ip untracked in { type filter hook prerouting priority raw; udp dport 6784 notrack; }
+    add chain ip untracked out { type filter hook output priority raw; udp dport 6784 notrack; }'";
+
 fn act(lab: &mut Lab) -> Result<()> {
     let mut cluster = Cluster::start(lab, 1, 1, Proxy::Iptables)?;
     let (plain, guest) = (cluster.nodes[0].clone(), cluster.nodes[1].clone());
@@ -36,6 +41,9 @@ fn act(lab: &mut Lab) -> Result<()> {
     for mode in [Proxy::Iptables, Proxy::Ipvs] {
         println!("kube-proxy in the mode {mode:?}");
         cluster.change_proxy(&guest, mode)?;
+        if mode == Proxy::Ipvs {
+            cluster.on(&guest, UNTRACK_VXLAN)?;
+        }
         paths.check()?;
         // The other node has a bridge, whose results are the standard.
         clashes.check_between_nodes()?;
