@@ -33,7 +33,7 @@ pub struct Uplink {
 pub struct RouterReport {
     /// The ids of the routes, each with its fault
     pub faults: BTreeMap<String, Option<String>>,
-    /// The [serials](Floating::serials) of the rules; none if they could not be written
+    /// The [serials](endpoints::floating::Floating::serials) of the rules; none if they could not be written
     pub serials: Option<BTreeMap<PeerName, u64>>,
     /// The routes whose source another machine has, each with a message
     pub obstacles: BTreeMap<String, String>,
