@@ -6,7 +6,9 @@ use anyhow::Result;
 
 use crate::build::{self, Workspace};
 use crate::command::{cargo, run};
+use crate::requirements;
 use crate::setup::setup;
+use crate::suite::Suite;
 
 /// The main job without and with Docker, and what depends on the release profile
 const SCENARIOS: [&str; 3] = ["kernel-path", "docker-first-steps", "state-damaged"];
@@ -15,6 +17,7 @@ const SCENARIOS: [&str; 3] = ["kernel-path", "docker-first-steps", "state-damage
 pub(crate) fn test() -> Result<()> {
     let workspace = Workspace::find()?;
     setup()?;
+    requirements::provide(&SCENARIOS.map(str::to_owned), Suite::Stable)?;
     build::all_programs()?;
     let root = tempfile::tempdir()?;
     run(cargo()
