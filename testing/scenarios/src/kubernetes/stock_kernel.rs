@@ -23,7 +23,9 @@ const INSTALL: &str = "helm template weave-net $PACKAGING/chart --namespace kube
     --set env.WEAVE_HEARTBEAT_INTERVAL=3s --set env.WEAVE_RESTART_GRACE=60s --set env.HANDOVER_TIMEOUT=600 \
     | sed -E 's/(periodSeconds|timeoutSeconds): .*/\\1: 60/' | kubectl apply --filename -";
 
-/// Keeps VXLAN out of conntrack. weaved does not beside the rules of IPVS, and a full table may evict the tunnel's entries.
+/// Keeps VXLAN out of conntrack
+///
+/// Beside the rules for IPVS, weaved leaves it tracked, and a full table may then evict the entries of the tunnel.
 const UNTRACK_VXLAN: &str = "nft 'add table ip untracked
     add chain ip untracked in { type filter hook prerouting priority raw; udp dport 6784 notrack; }
     add chain ip untracked out { type filter hook output priority raw; udp dport 6784 notrack; }'";
