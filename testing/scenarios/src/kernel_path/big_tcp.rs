@@ -51,10 +51,9 @@ fn act(lab: &mut Lab) -> Result<()> {
     }
     sites.iter().try_for_each(Site::attach)?;
     near.witness(far)?.follows(&far.host, Fastdp)?;
-    // Otherwise TCP sizes its packets by its rate, which a busy machine lowers.
-    near.container
-        .namespace()
-        .sysctl("ipv4/tcp_min_tso_segs", "255")?;
+    // Otherwise TCP sizes its packets by its rate, which a busy machine lowers. With this, any round trip counts as
+    // short enough for the size of the device. A high `tcp_min_tso_segs` would let packets grow beyond that size.
+    near.container.namespace().sysctl("ipv4/tcp_tso_rtt_log", "31")?;
     nft::apply(near.container.namespace(), COUNTERS)?;
     let stream = iperf::start_endless(near.container.namespace(), far.container.namespace(), far.address)?;
     has_large_packets(near, false)?;
