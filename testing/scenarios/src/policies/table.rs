@@ -163,11 +163,14 @@ fn act(lab: &mut Lab) -> Result<()> {
     };
     let listener = db.namespace.enter(|| Ok(TcpListener::bind((db.address, 90))?))?;
     let (mut kept, mut ended) = (connect(far, db, &listener)?, connect(other, db, &listener)?);
-    apply_under_attempts([host1, host2], other, db)?;
-    ensure!(
-        !passes(&mut ended, SILENCE)?,
-        "a connection that is older than the policy goes on"
-    );
+    under_attempts(host1, other, db, || {
+        apply(host2, &policies())?;
+        ensure!(
+            !passes(&mut ended, SILENCE)?,
+            "a connection that is older than the policy goes on"
+        );
+        Ok(())
+    })?;
     reach::wait(&stations, &table, PATIENCE)?;
     ensure!(
         kept.0.write_all(b"?").is_ok() && passes(&mut kept, PATIENCE)?,
@@ -208,8 +211,13 @@ fn act(lab: &mut Lab) -> Result<()> {
     detours::are_open(db, web, other).context("without policies")
 }
 
-/// Applies the policies while `client` keeps trying `db`; the first denial in the log of `near` must have its reason
-fn apply_under_attempts([near, far]: [&Host; 2], client: &Station, db: &Station) -> Result<()> {
+/// Runs `forbid` while `client` keeps trying `db`; the first denial in the log of `near` must have its reason
+fn under_attempts(
+    near: &Host,
+    client: &Station,
+    db: &Station,
+    forbid: impl FnOnce() -> Result<()>,
+) -> Result<()> {
     let search = format!(
         "grep --max-count=1 'policies denied udp/79 ' '{}'",
         near.log_file().display()
@@ -225,8 +233,7 @@ fn apply_under_attempts([near, far]: [&Host; 2], client: &Station, db: &Station)
     };
     let (line, _waited) = thread::scope(|scope| {
         let attempts = scope.spawn(|| client.namespace.enter(keep_trying));
-        let line = apply(far, &policies())
-            .and_then(|_warnings| wait_for(&search, PATIENCE, || near.sh(&search).map(Look::Done)));
+        let line = forbid().and_then(|()| wait_for(&search, PATIENCE, || near.sh(&search).map(Look::Done)));
         is_over.store(true, Ordering::Relaxed);
         attempts.join().expect("the client has panicked").and(line)
     })?;
