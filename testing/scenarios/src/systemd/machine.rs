@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use lab::command::{Background, DEADLINE, Finished, run};
 use lab::topology::Host;
-use lab::wait::{Look, wait_for};
+use lab::wait::{Look, wait_for, wait_until};
 use lab::weave::{Version, program};
 use releases::Release;
 
@@ -40,6 +40,8 @@ pub(crate) struct Machine {
     /// Ends systemd and all its children by its own end
     namespaces: Background,
     systemd: i32,
+    /// The file that gets the journal, where the diagnosis of a failed scenario finds it
+    journal: PathBuf,
 }
 
 impl Machine {
@@ -123,6 +125,7 @@ impl Machine {
         let mut machine = Self {
             namespaces: Background::start(command)?,
             systemd: 0,
+            journal: host.files().join("journal.log"),
         };
         machine.wait(host)?;
         Ok(machine)
@@ -155,10 +158,12 @@ impl Machine {
     }
 
     /// Shuts the host down
-    pub(crate) fn power_off(self) -> Result<()> {
+    pub(crate) fn power_off(mut self) -> Result<()> {
         self.output(&["systemctl", "--no-block", "poweroff"])?;
-        self.namespaces.wait(PATIENCE)?;
-        Ok(())
+        wait_until("the host is off", PATIENCE, || {
+            Ok(!self.namespaces.is_running()?)
+        })
+        .map(drop)
     }
 
     /// Runs a program on the host to completion
@@ -186,6 +191,17 @@ impl Machine {
     /// Runs a shell command on the host, which must succeed; returns its output
     pub(crate) fn sh(&self, script: &str) -> Result<String> {
         self.output(&["sh", "-c", script])
+    }
+}
+
+impl Drop for Machine {
+    fn drop(&mut self) {
+        // After a shutdown, the pid of systemd may be that of another process.
+        if self.namespaces.is_running().unwrap_or(false)
+            && let Ok(journal) = self.sh("journalctl --no-pager --output=short-precise --unit='weave*'")
+        {
+            let _best_effort = fs::write(&self.journal, journal);
+        }
     }
 }
 
