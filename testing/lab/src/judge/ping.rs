@@ -261,6 +261,8 @@ pub struct Pings {
     pub round_trip: Option<Duration>,
     /// Longest time between two replies
     pub longest_silence: Duration,
+    /// Unix time of the reply before the first lost one, by which the logs show the cause
+    pub first_loss_at: Option<f64>,
     /// Messages about packets that were too large
     pub too_big: Vec<String>,
     /// MTUs in these messages
@@ -302,6 +304,9 @@ impl Pings {
             .windows(2)
             .filter_map(|pair| Some(pair.get(1)?.came - pair.first()?.came))
             .fold(0.0, f64::max);
+        let answered = BTreeSet::from_iter(first.iter().map(|answer| answer.request));
+        let precedes_loss =
+            |answer: &&Answer| answer.request < sent.min(count) && !answered.contains(&(answer.request + 1));
         // "rtt min/avg/max/mdev = 0.031/0.040/0.050/0.007 ms"
         let mean = text
             .split_once("mdev = ")
@@ -320,6 +325,7 @@ impl Pings {
             duplicates: number(again.len()),
             round_trip: mean.map(|ms| Duration::from_secs_f64(ms / 1000.0)),
             longest_silence: Duration::from_secs_f64(silence),
+            first_loss_at: first.iter().find(precedes_loss).map(|answer| answer.came),
             told_mtus: too_big.iter().filter_map(|line| mtu(line)).collect(),
             too_big,
         })
@@ -372,6 +378,7 @@ mod tests {
         );
         assert_eq!(pings.round_trip, Some(Duration::from_micros(250)));
         assert!((pings.longest_silence.as_secs_f64() - 0.8).abs() < 1e-3);
+        assert_eq!(pings.first_loss_at, Some(1_795_239_154.2));
         assert!(pings.all_answered().is_err());
     }
 
