@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
+use std::time::Duration;
 
+use anyhow::ensure;
 use tokio_util::sync::CancellationToken;
 
 /// Kind of the end
@@ -24,23 +26,31 @@ impl Ending {
         match self {
             Self::Restart => true,
             Self::Stop | Self::Reset => false,
+            Self::Signal if std::env::var_os("INVOCATION_ID").is_none() => true,
             // systemd sends the same signal for a restart as for a stop or a shutdown.
-            Self::Signal => std::env::var_os("INVOCATION_ID").is_none() || !has_job_to_stop().await,
+            Self::Signal => !has_job_to_stop().await.unwrap_or_else(|error| {
+                log::warn!(
+                    "keeping the routes of this host as for a restart, since 'systemctl list-jobs' has failed \
+                     ({error}); 'weavectl stop' always hands them over"
+                );
+                false
+            }),
         }
     }
 }
 
-async fn has_job_to_stop() -> bool {
+/// Asks systemd whether it stops weaved for good
+///
+/// This needs `KillMode=mixed`: by default, the signal that ends weaved can also reach the child that it starts here.
+async fn has_job_to_stop() -> anyhow::Result<bool> {
     let mut command = tokio::process::Command::new("systemctl");
     command
         .args(["list-jobs", "--no-legend", "weaved.service"])
         .kill_on_drop(true);
-    let Ok(Ok(output)) = tokio::time::timeout(std::time::Duration::from_secs(1), command.output()).await
-    else {
-        return false;
-    };
+    let output = tokio::time::timeout(Duration::from_secs(1), command.output()).await??;
+    ensure!(output.status.success(), "{}", output.status);
     // The columns are the number of the job, its unit, its type and its state.
-    String::from_utf8_lossy(&output.stdout).split_whitespace().nth(2) == Some("stop")
+    Ok(String::from_utf8_lossy(&output.stdout).split_whitespace().nth(2) == Some("stop"))
 }
 
 /// Ends the process, and notifies the tasks that wait for the end
