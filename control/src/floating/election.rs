@@ -120,9 +120,9 @@ impl ControlPlane {
                 .get(name)
                 .is_some_and(|entry| entry.host == own && entry.holder.is_some());
             let own_routes = merits.get(&own).map_or(0, |merit| merit.routes);
-            // Right after a start, the path to a standby may still be missing.
-            let is_better =
-                |(host, merit): (&PeerName, &Merit)| merit.routes > own_routes && self.is_present(*host);
+            // Right after a start, a standby may be connected, but still without a path and not yet in the topology.
+            let is_there = |host| self.is_present(host) || self.neighbors.view(host).is_some();
+            let is_better = |(host, merit): (&PeerName, &Merit)| merit.routes > own_routes && is_there(*host);
             is_held && merits.iter().any(is_better)
         })
     }

@@ -382,6 +382,30 @@ fn a_returning_router_takes_over_only_with_a_higher_priority() {
 }
 
 #[test]
+fn a_router_hands_over_at_any_time_after_its_restart() {
+    for (case, uptime) in [
+        ("before the connection", ms(0)),
+        ("before the standby is in the topology", ms(20)),
+        ("with a path", ms(1000)),
+    ] {
+        let mut world = with_reservation();
+        advertise(&mut world, 0, 0);
+        advertise(&mut world, 1, 0);
+        world.run(ms(10_000));
+        world.hosts[0].keeps_allocation = true;
+        world.stop(0, Departure::Restart);
+        world.boot(0);
+        world.run(uptime);
+        assert_eq!(routers(&mut world), [0], "{case}");
+
+        act(&mut world, 0, |plane, _now| plane.hand_over_routes(None));
+        world.wait(case, ms(100), |world| !world.hosts[0].plane().is_handing_over());
+
+        assert_eq!(routers(&mut world), [1], "{case}");
+    }
+}
+
+#[test]
 fn a_removed_router_returns_without_its_former_next_hop() {
     let mut world = with_reservation();
     advertise(&mut world, 2, 0);
