@@ -246,8 +246,15 @@ fn neighbor_that_returns_too_late_gets_a_new_path() {
     world.kill(1);
     world.run(STOP_GRACE + SILENCE);
     assert_eq!(world.hosts[0].path_to(&world.hosts[1]), None);
+    world.cut(0, 1, Wire::All);
     world.boot(1);
-    world.wait("fastdp", ms(30_000), |world| world.path(0, 1, FASTDP));
+    world.run(ms(2000));
+    world.heal();
+    world.wait("fastdp", ms(30_000), |world| {
+        let line = world.line(1);
+        assert!(!line.contains("offers no fastdp"), "{line}");
+        world.path(0, 1, FASTDP)
+    });
 }
 
 #[test]

@@ -37,6 +37,8 @@ impl Neighbor {
     /// Turns a new neighbor into one of the previous run, whose path returns with the first echo
     pub(in crate::neighbors) fn restore(&mut self, mtu: u16, now: Instant) {
         self.restored_mtu = Some(mtu);
+        // The status shows the reason that the hold freezes.
+        self.choose_restored(Health::Unproven, now);
         self.hold(Absence::Restart, now);
         // The neighbor has no key for them.
         while self.probes.poll_transmit().is_some() {}
@@ -71,18 +73,25 @@ impl Neighbor {
         {
             // Only this process can seal an echo, and it has sent them to this address alone.
             self.proved = Some(self.fastdp.remote());
-            let inputs = Inputs {
-                fastdp: Health::Up {
-                    mtu: Some(mtu),
-                    rtt: None,
-                },
-                there: true,
-                ..Inputs::default()
+            let health = Health::Up {
+                mtu: Some(mtu),
+                rtt: None,
             };
-            let _held = self.chooser.update(inputs, now);
-            let _compared_by_path = self.chooser.release(now);
-            self.chooser.hold();
+            self.choose_restored(health, now);
         }
+    }
+
+    /// Chooses the path to a neighbor of the previous run, whose probes know nothing before a handshake
+    fn choose_restored(&mut self, fastdp: Health, now: Instant) {
+        let inputs = Inputs {
+            fastdp,
+            there: true,
+            vxlan_port: self.params.vxlan_port,
+            ..Inputs::default()
+        };
+        let _held = self.chooser.update(inputs, now);
+        let _compared_by_path = self.chooser.release(now);
+        self.chooser.hold();
     }
 
     /// Slows heartbeats and echoes down, so that the delays of this host do not pass for an absence of the neighbor
