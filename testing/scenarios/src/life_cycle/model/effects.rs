@@ -82,7 +82,7 @@ impl Model {
         state.has_recorded_address = true;
         self.flush_neighbors(container);
         for host in self.hosts.values_mut() {
-            host.labels.remove(&container);
+            host.former_labels.extend(host.labels.remove_entry(&container));
         }
     }
 
@@ -155,6 +155,7 @@ impl Model {
         self.host(host).runs_weaved = true;
 
         self.host(host).labels.clear();
+        self.host(host).former_labels.clear();
     }
 
     fn power_off(&mut self, host: HostId, residents: &[ContainerId]) {
@@ -237,6 +238,7 @@ impl Model {
             .collect();
         for container in residents {
             let app = self.containers[&container].app;
+            self.host(listener).former_labels.remove(&container);
             let labels = &mut self.host(listener).labels;
             labels.remove(&container);
             labels.extend(are_told.then_some((container, app)));

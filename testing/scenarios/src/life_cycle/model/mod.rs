@@ -47,6 +47,8 @@ pub(crate) struct HostState {
     policies: Policies,
     /// The labels that it has heard of
     labels: BTreeMap<ContainerId, App>,
+    /// The labels of containers that have ended since; one that returns may have the address that its rules still list
+    former_labels: BTreeMap<ContainerId, App>,
 }
 
 /// State of a container
@@ -199,6 +201,7 @@ impl HostState {
             has_addresses,
             policies: Policies::default(),
             labels: BTreeMap::new(),
+            former_labels: BTreeMap::new(),
         }
     }
 }

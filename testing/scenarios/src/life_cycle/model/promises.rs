@@ -239,10 +239,10 @@ impl Model {
         let latest = self
             .policies
             .allow(isolation, Some(self.containers[&peer].app), route);
-        let heard = host
-            .policies
-            .allow(isolation, host.labels.get(&peer).copied(), route);
-        (latest == heard).then_some(latest)
+        let label = host.labels.get(&peer).copied();
+        let former_label = host.former_labels.get(&peer).copied().or(label);
+        let agrees = |label| host.policies.allow(isolation, label, route) == latest;
+        (agrees(label) && agrees(former_label)).then_some(latest)
     }
 }
 

@@ -88,6 +88,7 @@ fn stopped_host_is_kept_only_by_peers_that_saw_it_stop_and_only_for_a_while() {
 
 #[test]
 fn absent_host_keeps_its_rules_and_gets_changes_when_it_returns() {
+    let allow = "apply-policy host1 db ingress web all-ports";
     let forbid = "apply-policy host1 db ingress job all-ports";
     for (steps, expected) in [
         (format!("{forbid}; stop-weaved host2"), DoesNotReach),
@@ -101,6 +102,11 @@ fn absent_host_keeps_its_rules_and_gets_changes_when_it_returns() {
             Unspecified,
         ),
         (format!("{forbid}; lose-state host2"), DoesNotReach),
+        (
+            format!("{allow}; stop-weaved host2; restart box1; {forbid}"),
+            Unspecified,
+        ),
+        (format!("{forbid}; stop-weaved host2; restart box1"), DoesNotReach),
     ] {
         assert_eq!(promise(&format!("{PAIR}; {steps}"), Bridge), expected, "{steps}");
     }
