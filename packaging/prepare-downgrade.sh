@@ -22,8 +22,9 @@ fi
 # Earlier releases resolve the names of other hosts only as a container's name server. Without the file, a request would
 # start a Docker that was stopped.
 if [ -e /run/docker.pid ]; then
-    names=$(timeout 20 docker network ls --quiet --filter driver=weave |
-        xargs -I{} timeout 20 docker ps --all --quiet --filter network={} | sort -u |
+    # A container that has never started knows its networks only by their names.
+    names=$(timeout 20 docker network ls --format '{{.Name}}' --filter driver=weave |
+        xargs -d '\n' -I{} timeout 20 docker ps --all --quiet --filter network={} | sort -u |
         xargs -r timeout 20 docker inspect --format '{{if not .HostConfig.Dns}}{{slice .Name 1}}{{end}}' | xargs)
     if [ -n "$names" ]; then
         echo "Under an earlier release, these containers resolve no names of other hosts until you create them again:" \
