@@ -242,19 +242,25 @@ fn replacing_the_password_keeps_the_path() {
 
 #[test]
 fn neighbor_that_returns_too_late_gets_a_new_path() {
-    let mut world = connected();
-    world.kill(1);
-    world.run(STOP_GRACE + SILENCE);
-    assert_eq!(world.hosts[0].path_to(&world.hosts[1]), None);
-    world.cut(0, 1, Wire::All);
-    world.boot(1);
-    world.run(ms(2000));
-    world.heal();
-    world.wait("fastdp", ms(30_000), |world| {
-        let line = world.line(1);
-        assert!(!line.contains("offers no fastdp"), "{line}");
-        world.path(0, 1, FASTDP)
-    });
+    for is_cut_off_at_first in [false, true] {
+        let mut world = connected();
+        world.kill(1);
+        world.run(STOP_GRACE + SILENCE);
+        assert_eq!(world.hosts[0].path_to(&world.hosts[1]), None);
+        if is_cut_off_at_first {
+            world.cut(0, 1, Wire::All);
+            world.boot(1);
+            world.run(ms(2000));
+            world.heal();
+        } else {
+            world.boot(1);
+        }
+        world.wait("fastdp", ms(30_000), |world| {
+            let line = world.line(1);
+            assert!(!line.contains("offers no fastdp"), "{line}");
+            world.path(0, 1, FASTDP)
+        });
+    }
 }
 
 #[test]
