@@ -16,6 +16,9 @@ use endpoints::floating::RouteTraffic;
 const READINGS: usize = 3;
 const PATIENCE: Duration = Duration::from_secs(2);
 
+/// Readings with first attempts that it also takes; a single connection to a machine that is off is no fault
+const OCCASIONS: usize = 2;
+
 /// Time without an attempt after which the earlier ones no longer count
 const MEMORY: Duration = Duration::from_secs(60);
 
@@ -29,6 +32,8 @@ pub(super) struct Witness {
     has_had_replies: bool,
     /// The first and the last reading with attempts since the last reply, and their number
     unanswered: Option<(Instant, Instant, usize)>,
+    /// The readings with first attempts since the last reply; they do not expire, as a client can wait for minutes
+    occasions: usize,
 }
 
 /// The part of a router's offer that this module decides
@@ -71,8 +76,10 @@ impl Witness {
         if reading.replies > last.replies {
             self.has_had_replies = true;
             self.unanswered = None;
+            self.occasions = 0;
             return settled(Replies::Expected);
         }
+        self.occasions += usize::from(reading.first_attempts > last.first_attempts);
         if std::mem::take(&mut self.was_standby) {
             return settled(Replies::Expected);
         }
@@ -100,8 +107,8 @@ impl Witness {
             *last = now;
             *readings += 1;
         }
-        self.unanswered
-            .is_some_and(|(first, last, readings)| readings >= READINGS && last >= first + PATIENCE)
+        let is_lasting = |(first, last, readings)| readings >= READINGS && last >= first + PATIENCE;
+        self.occasions >= OCCASIONS && self.unanswered.is_some_and(is_lasting)
     }
 }
 
@@ -112,7 +119,7 @@ mod tests {
     use super::*;
 
     /// Takes a letter for each reading: `a` has attempts, `r` also replies, `.` neither, `s` is one of a standby, and
-    /// `~` one after a minute; `0` is one of new counters
+    /// `~` one after a minute; `0` is one of new counters, and `x` has only a repeated attempt
     fn after(readings: &str, first: Replies, other: Replies) -> (Replies, bool) {
         let mut witness = Witness::default();
         let mut traffic = RouteTraffic::default();
@@ -122,7 +129,8 @@ mod tests {
             is_leaving: false,
         };
         for letter in readings.chars() {
-            traffic.attempts += u64::from("ar".contains(letter));
+            traffic.attempts += u64::from("arx".contains(letter));
+            traffic.first_attempts += u64::from("ar".contains(letter));
             traffic.replies += u64::from(letter == 'r');
             if letter == '0' {
                 traffic = RouteTraffic::default();
@@ -155,6 +163,34 @@ mod tests {
                 (Expected, false),
             ),
             ("rare attempts", ".aa~aa", Expected, Expected, (Expected, false)),
+            (
+                "one connection to a dead server",
+                ".raxxxxx",
+                Expected,
+                Expected,
+                (Expected, false),
+            ),
+            (
+                "two, with a reply between",
+                ".axxraxx",
+                Expected,
+                Expected,
+                (Expected, false),
+            ),
+            (
+                "a second connection",
+                ".raxxxa",
+                Expected,
+                Expected,
+                (Missing, true),
+            ),
+            (
+                "a second one after minutes",
+                ".raxx~~axx",
+                Expected,
+                Expected,
+                (Missing, true),
+            ),
             ("no reply", ".raa.a", Expected, Expected, (Missing, true)),
             (
                 "replies return before a standby",

@@ -277,6 +277,7 @@ fn routers_without_replies_hand_over_once_whatever_their_priorities() {
         let mut seen = Vec::new();
         for _reading in 0..20 {
             traffic.attempts += 1;
+            traffic.first_attempts += 1;
             traffic.replies += u64::from(routers(world).iter().any(|router| working.contains(router)));
             for host in 0..2 {
                 act(world, host, |plane, now| {

@@ -77,6 +77,8 @@ pub struct AdvertisedRoute {
 pub struct RouteTraffic {
     /// Attempts of containers to open a TCP connection
     pub attempts: u64,
+    /// The attempts among them that do not repeat a SYN which the router has forwarded
+    pub first_attempts: u64,
     /// Packets of servers that it has passed on to containers
     pub replies: u64,
 }

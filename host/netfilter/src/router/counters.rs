@@ -13,9 +13,9 @@ use super::{AFTER_DSTNAT, AFTER_SRCNAT, CONTAINERS, RouteRules, clients_set};
 use crate::tables::rule::{self, End, INPUT_DEVICE, Ip, OUTPUT_DEVICE, RETURN, State, Tuple, goto};
 use crate::tables::{Chain, ChainKind, Counter, Hook, Purpose, Set, Table, Tables};
 
-/// The names of both counters for each position of a route
-static NAMES: LazyLock<Vec<[String; 2]>> = LazyLock::new(|| {
-    let names = |position| ["attempts", "replies"].map(|stem| format!("{stem}-{position}"));
+/// The names of the counters for each position of a route
+static NAMES: LazyLock<Vec<[String; 3]>> = LazyLock::new(|| {
+    let names = |position| ["attempts", "first-attempts", "replies"].map(|stem| format!("{stem}-{position}"));
     (0..ADVERTISED_ROUTES_LIMIT).map(names).collect()
 });
 
@@ -23,8 +23,12 @@ static NAMES: LazyLock<Vec<[String; 2]>> = LazyLock::new(|| {
 pub fn traffic(tables: &Tables, position: usize) -> RouteTraffic {
     let read = |name: &'static String| Counter::new(name).packets(Purpose::Routes, tables.device());
     let counts = NAMES.get(position).map(|names| names.each_ref().map(read));
-    let [attempts, replies] = counts.unwrap_or_default();
-    RouteTraffic { attempts, replies }
+    let [attempts, first_attempts, replies] = counts.unwrap_or_default();
+    RouteTraffic {
+        attempts,
+        first_attempts,
+        replies,
+    }
 }
 
 pub(super) fn add(table: &mut Table, rules: &RouteRules, device: &IfName) {
@@ -41,16 +45,16 @@ pub(super) fn add(table: &mut Table, rules: &RouteRules, device: &IfName) {
     for (position, (route, names)) in rules.served.iter().zip(&*NAMES).enumerate() {
         let ip = Ip::of(route.spec.prefix.ip());
         let client = ip.of_connection(Tuple::Original, End::Source);
-        for (chain, name) in [&mut attempts, &mut replies].into_iter().zip(names) {
-            let counter = Counter::new(name);
-            chain.push(vec![
-                server(ip).is_inside(route.spec.prefix),
-                client.is_in(&clients_set(position)),
-                rule::count(&counter),
-                RETURN,
-            ]);
-            table.counters.push(counter);
-        }
+        let of_route = [
+            server(ip).is_inside(route.spec.prefix),
+            client.is_in(&clients_set(position)),
+        ];
+        let counters = names.each_ref().map(|name| Counter::new(name));
+        let [count_attempt, count_first_attempt, count_reply] = counters.each_ref().map(rule::count);
+        attempts.push([&of_route[..], &[rule::is_unconfirmed(), count_first_attempt]].concat());
+        attempts.push([&of_route[..], &[count_attempt, RETURN]].concat());
+        replies.push([&of_route[..], &[count_reply, RETURN]].concat());
+        table.counters.extend(counters);
     }
     let mut arriving = Vec::new();
     for ip in Ip::ALL {

@@ -84,6 +84,9 @@ pub(crate) enum State {
     Untracked = 1 << 6,
 }
 
+/// `IPS_CONFIRMED` in the status of a connection
+const IS_CONFIRMED: HostOrder = HostOrder(1 << 3);
+
 /// `IPS_DST_NAT` in the status of a connection
 const DESTINATION_IS_TRANSLATED: HostOrder = HostOrder(1 << 5);
 
@@ -447,6 +450,11 @@ pub(crate) fn has_state(states: &[State]) -> Statement {
 /// Passes the packets from the server of a connection
 pub(crate) fn is_reply() -> Statement {
     Field::of(Source::ConnectionDirection).is(&(Tuple::Reply as u8))
+}
+
+/// Passes the packets of a connection until one of them has got through all hooks
+pub(crate) fn is_unconfirmed() -> Statement {
+    Field::of(Source::ConnectionStatus).has_no_bit_of(&IS_CONFIRMED)
 }
 
 /// Passes the packets of connections whose destination a rule has translated

@@ -8,7 +8,8 @@
 //!
 //! The server is the default gateway of the first two hosts, so it also sees the packets that miss their route.
 
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, TcpStream};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use lab::ipv6::IpVersion;
@@ -49,6 +50,7 @@ const PREFIXES: [(IpVersion, &str); 2] = [
     (IpVersion::V6, "2001:db8:66::/64"),
 ];
 const SERVER: Ipv4Addr = Ipv4Addr::new(192, 168, 102, 5);
+const SILENT: Ipv4Addr = Ipv4Addr::new(192, 168, 102, 99);
 const EGRESS: Ipv4Addr = Ipv4Addr::new(192, 168, 102, 100);
 const OTHER_EGRESS: Ipv4Addr = Ipv4Addr::new(192, 168, 102, 101);
 /// Prints the items of routes in a namespace, in an order that does not depend on their age
@@ -197,6 +199,8 @@ impl Stage {
         let connections = self.connect(&clients, self.router1.own_source()?)?;
         self.router1.host.restart_with(&[])?;
         exchange_all(&connections).context("after a restart")?;
+        self.call_silent_machine(&self.worker.other.container)?;
+        exchange_all(&connections).context("after one connection without a reply")?;
         drop(connections);
 
         self.lan.cut(&self.router1.host)?;
@@ -204,6 +208,16 @@ impl Stage {
             .context("while the first router forwards nothing")?;
         wait_code(&self.worker.host, "route_standby_lost")?;
         self.lan.heal(&self.router1.host)
+    }
+
+    /// Makes one connection whose SYN is repeated for longer than a router's patience
+    fn call_silent_machine(&self, client: &Namespace) -> Result<()> {
+        let entry = format!("ip neighbor add {SILENT} lladdr 02:00:00:00:00:99 dev eth1");
+        self.router1.host.sh(&entry)?;
+        let address = (SILENT, OPEN_PORT).into();
+        let outcome = client.enter(|| Ok(TcpStream::connect_timeout(&address, Duration::from_secs(7))))?;
+        ensure!(outcome.is_err(), "{SILENT} answers");
+        Ok(())
     }
 
     /// Each item of a route returns after damage
