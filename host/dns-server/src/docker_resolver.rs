@@ -22,7 +22,7 @@ use link::Netns;
 use socket2::{Domain, Socket, Type};
 use tokio::net::{TcpSocket, UdpSocket};
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::{forward, framing};
 
@@ -34,6 +34,9 @@ pub(super) const OWN_SOURCE: Ipv4Addr = docker::create::INTERNAL_DNS;
 
 /// Docker waits four seconds for each of three servers
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(13);
+
+/// Time for Docker's answer if this server can ask the same servers; Docker 20.10 sends none if it reaches none
+const HEAD_START: Duration = Duration::from_millis(50);
 
 /// Time for a report about a container that has just started, or for Docker's answer about one of its own
 const LOCAL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -95,6 +98,24 @@ impl Reports {
         }
     }
 
+    /// Like [`Sandbox::ask`], but gives up soon on an outside name that this server has to resolve for the container
+    pub(super) async fn ask_docker(
+        &self,
+        sandbox: &Sandbox,
+        name: &str,
+        query: &[u8],
+        transport: Transport,
+    ) -> Option<Vec<u8>> {
+        let gives_up = async {
+            sleep(HEAD_START).await;
+            self.needs_proxy(sandbox).await && self.is_local(sandbox, name) == Some(false)
+        };
+        tokio::select! {
+            reply = sandbox.ask(query, transport) => reply,
+            true = gives_up => None,
+        }
+    }
+
     /// Returns true if this server has to ask the host's servers for a container, as policies always allow
     pub(super) async fn needs_proxy(&self, sandbox: &Sandbox) -> bool {
         if !sandbox.is_isolated.load(Ordering::Relaxed) {
@@ -124,7 +145,7 @@ impl Reports {
 
 impl Sandbox {
     /// Returns the reply of Docker's resolver; none if it does not answer
-    pub(super) async fn ask(&self, query: &[u8], transport: Transport) -> Option<Vec<u8>> {
+    async fn ask(&self, query: &[u8], transport: Transport) -> Option<Vec<u8>> {
         let reply = timeout(ANSWER_TIMEOUT, self.exchange(query, transport))
             .await
             .ok()?;

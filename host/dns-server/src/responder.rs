@@ -430,7 +430,7 @@ impl Responder {
         }
         let is_local = own.is_some() || reports.is_local(sandbox, &name) == Some(true);
         let verdict_of = |response: &Option<Vec<u8>>| response.as_deref().map_or(Verdict::Failure, verdict);
-        let mut response = sandbox.ask(query, transport).await;
+        let mut response = reports.ask_docker(sandbox, &name, query, transport).await;
         if verdict_of(&response) == Verdict::Failure && reports.needs_proxy(sandbox).await {
             let servers = self.servers_for(&Forwarding::AsDocker);
             response = self.ask(query, servers, transport, rng).await;

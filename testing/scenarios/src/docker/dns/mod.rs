@@ -14,9 +14,11 @@ use lab::docker::{Client, Docker};
 use lab::judge::dig;
 use lab::topology::Lab;
 use lab::wait::{Look, promised, wait_for};
+use serde_json::json;
 
 use super::{AT_ONCE, NAMES, PATIENCE};
 use crate::names::Server;
+use crate::policies::{app, policy};
 use crate::scenario::{Scenario, Timed};
 
 pub(crate) const DOCKER_DNS: Scenario = Scenario::new(
@@ -42,7 +44,25 @@ const OUTSIDE: &str = "www.example.test";
 fn act(lab: &mut Lab) -> Result<()> {
     let (hosts, web, _server) = begin(lab)?;
     forms::act(&hosts, web)?;
-    by_hand::act(&hosts, web)
+    by_hand::act(&hosts, web)?;
+    resolves_while_isolated(&hosts).context("under a policy for whole containers")
+}
+
+/// The policy keeps Docker's resolver from its servers, and Docker 20.10 then sends no reply at all
+fn resolves_while_isolated(hosts: &Hosts) -> Result<()> {
+    let client = hosts.host1.proxied();
+    client.sleeper("closed", &["--label=app=closed"])?;
+    let spec = json!({"podSelector": app("closed"), "policyTypes": ["Egress"]});
+    let closed = policy("closed", spec);
+    hosts.host1.sh(&format!(
+        "echo '{closed}' | weavectl policy apply --whole-container -f -"
+    ))?;
+    let found = client.exec("closed", &["nslookup", "-type=a", OUTSIDE])?;
+    ensure!(
+        found.contains(&format!("Address: {}\n", hosts.outside)),
+        "{found}"
+    );
+    Ok(())
 }
 
 fn launched_anew(lab: &mut Lab) -> Result<()> {
