@@ -171,6 +171,7 @@ impl Attachments {
             ensure::set_endpoint(&datapath, record).await;
         }
         let records = Records::from_iter(records);
+        namespaces.clear_detached(&gone, &records).await;
         let awaited = awaited::update(&store, &records, &gone)?;
         for record in gone.iter().filter(|record| records.get(&record.id).is_none()) {
             record::erase(record, &store).later();

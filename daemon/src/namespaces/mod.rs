@@ -175,6 +175,24 @@ impl Namespaces {
         }
     }
 
+    /// Removes the rules from the containers that have lost their last interface while no weaved was running
+    pub(crate) async fn clear_detached(&self, gone: &[Record], records: &Records) {
+        // The path may lead elsewhere by now, as one with a pid does.
+        let is_unused = |namespace: Namespace| {
+            namespace.id != self.host() && !records.iter().any(|record| record.is_in(namespace.id))
+        };
+        let is_detached = |record: &&Record| {
+            record
+                .netns
+                .clone()
+                .and_then(Namespace::at)
+                .is_some_and(is_unused)
+        };
+        // Docker does not delete an interface, but moves it back to the host.
+        let moved = records.iter().filter(|record| record.location.is_none());
+        clear(gone.iter().chain(moved).filter(is_detached).cloned().collect()).await;
+    }
+
     /// Takes over the addresses that an earlier run with this prefix has given to the host
     pub(crate) async fn adopt_host(&self, exposed: Vec<IpNetwork>, prefix: Option<Ipv6Prefix>) {
         let mut earlier = View::default();
@@ -447,7 +465,7 @@ impl Namespaces {
     }
 }
 
-/// Removes all rules from the containers of a host that leaves the network
+/// Removes all rules from containers that leave the network
 pub(crate) async fn clear(records: Vec<Record>) {
     for record in records {
         let Some(site) = record.netns.and_then(Namespace::at).map(Site::Container) else {

@@ -152,6 +152,19 @@ fn act(lab: &mut Lab) -> Result<()> {
     );
     host.ctl(&["attach", "by-proxy"])?;
     ways.are_closed().context("after an attach")?;
+    host.stop()?;
+    client.output(&["network", "connect", "bridge", "by-driver"])?;
+    client.output(&["network", "disconnect", "weave", "by-driver"])?;
+    host.launch(&Launch::plain())?;
+    wait_until(
+        "a container that has left meanwhile has no rules",
+        PATIENCE,
+        || ways.connects("by-driver", &outside.address()?.to_string()),
+    )?;
+    ensure!(
+        !ways.connects("by-proxy", &outside.address()?.to_string())?,
+        "the container that has stayed is open"
+    );
     host.ctl(&["reset"])?;
     ensure!(
         ways.connects("by-proxy", &outside.address()?.to_string())?,
