@@ -11,8 +11,8 @@ use crate::{Attempt, PeerRef, PolicyVerdict};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct PolicyGap {
-    /// Identifier of the cause: `open_interface`, `namespace_of_image` or `invalid_namespace`; for domain rules,
-    /// `capability` or `own_stack`
+    /// Identifier of the cause: `open_interface`, `namespace_of_image`, `invalid_namespace` or `own_ipv6_subnet`; for
+    /// domain rules, `capability` or `own_stack`
     pub kind: String,
     /// Host of the container
     pub host: PeerRef,

@@ -1,9 +1,10 @@
 //! All records of a host, as their readers get them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::sync::Arc;
 
-use api::Attachment;
+use api::{AddressPair, Attachment};
 use ipnetwork::IpNetwork;
 use model::ContainerId;
 
@@ -26,6 +27,25 @@ impl Records {
     /// Returns the record of an interface
     pub fn get(&self, id: &InterfaceId) -> Option<&Record> {
         self.all.get(id).map(Arc::as_ref)
+    }
+
+    /// Returns the IPv6 addresses of the containers that are not derived, each with an IPv4 address
+    pub fn address_pairs(&self) -> Vec<AddressPair> {
+        let pair_of = |record: &Record| {
+            let mut given = record
+                .addresses
+                .iter()
+                .filter(|address| !record.is_derived(address));
+            let ipv6 = given.find_map(|address| match address.ip() {
+                IpAddr::V6(ipv6) => Some(ipv6),
+                IpAddr::V4(_) => None,
+            })?;
+            Some(AddressPair::new(
+                *api::ipv4_addresses(&record.addresses).first()?,
+                ipv6,
+            ))
+        };
+        self.iter().filter_map(pair_of).collect()
     }
 
     /// Returns the records in the order of their ids

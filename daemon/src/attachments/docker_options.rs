@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use api::{AddressPair, ApiError, EndpointOptions, ErrorKind};
+use api::{ApiError, EndpointOptions, ErrorKind};
 use docker::memberships::GATEWAY_BRIDGE;
 use link::{LinkState, Links, NetnsRef};
 
@@ -71,24 +71,5 @@ impl Attachments {
             inside.set_mtu(&device.name, mtu).await?;
         }
         Ok(true)
-    }
-
-    /// Returns the IPv6 addresses of this host's containers that are not derived, each with an IPv4 address
-    pub(crate) fn address_pairs(&self) -> Vec<AddressPair> {
-        let pair_of = |record: &Record| {
-            let mut given = record
-                .addresses
-                .iter()
-                .filter(|address| !record.is_derived(address));
-            let ipv6 = given.find_map(|address| match address.ip() {
-                std::net::IpAddr::V6(ipv6) => Some(ipv6),
-                std::net::IpAddr::V4(_) => None,
-            })?;
-            Some(AddressPair::new(
-                *api::ipv4_addresses(&record.addresses).first()?,
-                ipv6,
-            ))
-        };
-        self.records().iter().filter_map(pair_of).collect()
     }
 }

@@ -499,7 +499,7 @@ impl Attachments {
     }
 
     /// Returns a snapshot of all records
-    fn records(&self) -> Arc<Records> {
+    pub(crate) fn records(&self) -> Arc<Records> {
         self.0.registry.records()
     }
 

@@ -52,7 +52,7 @@ impl Policies {
             &explanation.verdict.ingress.name,
         ]
         .map(Clone::clone);
-        let gaps = in_force.gaps(&directory).into_iter();
+        let gaps = self.gaps_in(&in_force, &directory).await?.into_iter();
         let gaps = gaps.filter(|gap| names.contains(&gap.container));
         explanation
             .notes

@@ -1,6 +1,7 @@
-//! Containers that policies protect less than it seems, from the reports of all hosts.
+//! Containers for which policies do not work as it seems, from the reports of all hosts.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{Ipv4Addr, Ipv6Addr};
 
 use api::{ApiError, NAMESPACE_FROM_LABEL, PolicyGap};
 use control::Directory;
@@ -9,18 +10,35 @@ use policy::{Direction, NAMESPACE_LABEL, OpenWay, check_namespace};
 use super::{InForce, Policies};
 
 impl Policies {
-    /// Returns the containers of all hosts that policies protect less than it seems
+    /// Returns the containers of all hosts for which policies do not work as it seems
     pub(crate) async fn gaps(&self) -> Result<Vec<PolicyGap>, ApiError> {
         let in_force = self.in_force();
         if in_force.world.of_network.is_empty() {
             return Ok(Vec::new());
         }
-        Ok(in_force.gaps(&self.0.parts.control.directory().await?))
+        self.gaps_in(&in_force, &self.0.parts.control.directory().await?)
+            .await
+    }
+
+    pub(super) async fn gaps_in(
+        &self,
+        in_force: &InForce,
+        directory: &Directory,
+    ) -> Result<Vec<PolicyGap>, ApiError> {
+        let parts = &self.0.parts;
+        let mut pairs = parts
+            .control
+            .read(|plane, _now| plane.remote_address_pairs())
+            .await?;
+        pairs.extend(parts.endpoints.borrow().address_pairs());
+        let own_ipv6 = pairs.into_iter().map(|pair| (pair.ipv4, pair.ipv6));
+        Ok(in_force.gaps(directory, &own_ipv6.collect()))
     }
 }
 
 impl InForce {
-    pub(super) fn gaps(&self, directory: &Directory) -> Vec<PolicyGap> {
+    /// `own_ipv6` has the IPv6 addresses that do not follow from the prefix, by the IPv4 addresses of their containers
+    fn gaps(&self, directory: &Directory, own_ipv6: &BTreeMap<Ipv4Addr, Ipv6Addr>) -> Vec<PolicyGap> {
         let mut gaps = Vec::new();
         for (host, report) in self.reports.iter() {
             let mut add = |kind, container: &str, message| {
@@ -34,6 +52,17 @@ impl InForce {
             for way in report.open_ways() {
                 if let Some(container) = self.world.workloads.name_of(way.container) {
                     add("open_interface", container, describe(&way));
+                }
+            }
+            for address in report.isolated() {
+                if let Some(ipv6) = own_ipv6.get(&address)
+                    && let Some(container) = self.world.workloads.name_of(address)
+                {
+                    let message = format!(
+                        "policies allow nothing at its address {ipv6}, so clients that try IPv6 first wait or fail; \
+                         create its network again without IPv6, or with the subnet that follows from --ipv6-prefix"
+                    );
+                    add("own_ipv6_subnet", container, message);
                 }
             }
             // A container may have several addresses.

@@ -154,7 +154,7 @@ fn router(app: App) -> Router {
         FRONTS_DOCKER_RESOLVER => |app, ()| Ok(app.reporter.fronts_docker_resolver().await),
         NETWORK_IPV6_ADDRESSES => |app, ()| {
             let remote = app.control.read(|plane, _now| plane.remote_address_pairs()).await?;
-            Ok([app.attachments.address_pairs(), remote].concat())
+            Ok([app.attachments.records().address_pairs(), remote].concat())
         },
         MAKE_ROOM => |app, request| app.attachments.make_room(request).await,
         JOIN_ENDPOINT => |app, request| app.join_endpoint(request).await,

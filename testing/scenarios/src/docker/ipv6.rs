@@ -139,6 +139,13 @@ fn policies_stay_closed(docker1: &Docker, docker2: &Docker) -> Result<()> {
         &format!("echo '{policy}' > closed.json; weavectl policy apply -f closed.json"),
     )?
     .ok()?;
+    for (docker, command) in [(docker1, "weavectl status"), (docker2, "weavectl check")] {
+        wait_until(&format!("`{command}` names the closed address"), PATIENCE, || {
+            Ok(operate(docker, command)?
+                .stdout
+                .contains("fdcc:1::2a, so clients"))
+        })?;
+    }
     let echoes = || {
         docker1
             .direct()
