@@ -206,7 +206,7 @@ INLINE int receive(struct __sk_buff *skb)
     if (has_lease && !lane->in_kernel && can_unwrap(&headers, &packet)) {
         int is_direct = flow && flow->hop == slot && flow->route.entry == hop->exit && !has_backlog(lane) &&
                         matches(&headers, &flow->route.before) && flow_holds(flow, &packet, now);
-        // A GSO packet may keep the type of a tunnel's, which would mislead a card that it reaches later.
+        // A GSO packet keeps the type of a tunnel's, which would mislead a card that it reaches later.
         int may_unwrap = packet.is_gso ? is_direct && flow->is_to_endpoint : is_direct || !terms.serves_only_busy;
         if (may_unwrap && unwrap(skb, &headers, &packet, is_direct && flow->route.course == TO_OUTSIDE)) {
             count_skipped(slot, packet.length, is_direct, 1);

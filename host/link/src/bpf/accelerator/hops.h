@@ -161,21 +161,23 @@ INLINE int send_wrapped(struct __sk_buff *skb, union headers *headers, const str
     return redirect(hop->exit, 0);
 }
 
-// The flags that the kernel has refused: it has that for IPv6 since Linux 6.3, and that for UDP since 7.3
+// The flag for IPv6 if the kernel has refused it, as before Linux 6.3
 u32 unknown_flags;
 
 // Removes the outer headers but for the Ethernet header; returns false, with the packet unchanged, if it cannot
 INLINE int unwrap(struct __sk_buff *skb, const union headers *headers, const struct packet *packet, int is_to_card)
 {
     u32 for_ipv6 = is_ipv4(headers) ? 0 : BPF_F_ADJ_ROOM_DECAP_L3_IPV6;
-    u32 for_gso = packet->is_gso ? BPF_F_ADJ_ROOM_FIXED_GSO | BPF_F_ADJ_ROOM_DECAP_L4_UDP : 0;
+    // A GSO packet has to stay marked as a tunnel's. With BPF_F_ADJ_ROOM_DECAP_L4_UDP, early versions of Linux 7.3 look
+    // for its TCP header at the place of the removed UDP header, read far beyond the packet, and crash.
+    u32 for_gso = packet->is_gso ? BPF_F_ADJ_ROOM_FIXED_GSO : 0;
     // Without its flag, the packet counts as IPv4 until a device receives it. Only offloads would notice.
     if (for_ipv6 & unknown_flags && (packet->is_gso || is_to_card))
         return 0;
     u32 flags = (for_ipv6 | for_gso) & ~unknown_flags;
     long error = skb_adjust_room(skb, -OUTER, BPF_ADJ_ROOM_MAC, flags);
     if (error == -EINVAL)
-        unknown_flags |= flags & BPF_F_ADJ_ROOM_DECAP_L4_UDP ?: for_ipv6;
+        unknown_flags |= for_ipv6;
     return !error;
 }
 

@@ -55,7 +55,6 @@ enum {
     BPF_F_ADJ_ROOM_ENCAP_L4_UDP = 1 << 4,
     BPF_F_ADJ_ROOM_ENCAP_L2_ETH = 1 << 6,
     BPF_F_ADJ_ROOM_DECAP_L3_IPV6 = 1 << 8,
-    BPF_F_ADJ_ROOM_DECAP_L4_UDP = 1 << 10,
 };
 #define BPF_F_ADJ_ROOM_ENCAP_L2(length) ((u64)(length) << 56)
 
