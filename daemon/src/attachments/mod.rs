@@ -499,7 +499,7 @@ impl Attachments {
     }
 
     /// Returns a snapshot of all records
-    pub(crate) fn records(&self) -> Arc<Records> {
+    fn records(&self) -> Arc<Records> {
         self.0.registry.records()
     }
 

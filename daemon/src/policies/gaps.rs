@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-use api::{ApiError, NAMESPACE_FROM_LABEL, PolicyGap};
+use api::{AddressPair, ApiError, NAMESPACE_FROM_LABEL, PolicyGap};
 use control::Directory;
 use policy::{Direction, NAMESPACE_LABEL, OpenWay, check_namespace};
 
@@ -25,14 +25,19 @@ impl Policies {
         in_force: &InForce,
         directory: &Directory,
     ) -> Result<Vec<PolicyGap>, ApiError> {
+        let pairs = self.address_pairs().await?;
+        let own_ipv6 = pairs.into_iter().map(|pair| (pair.ipv4, pair.ipv6));
+        Ok(in_force.gaps(directory, &own_ipv6.collect()))
+    }
+
+    /// Returns the addresses that the containers of all hosts have in the IPv6 subnets of their networks
+    pub(crate) async fn address_pairs(&self) -> Result<Vec<AddressPair>, ApiError> {
         let parts = &self.0.parts;
-        let mut pairs = parts
+        let remote = parts
             .control
             .read(|plane, _now| plane.remote_address_pairs())
             .await?;
-        pairs.extend(parts.endpoints.borrow().address_pairs());
-        let own_ipv6 = pairs.into_iter().map(|pair| (pair.ipv4, pair.ipv6));
-        Ok(in_force.gaps(directory, &own_ipv6.collect()))
+        Ok([parts.endpoints.borrow().address_pairs(), remote].concat())
     }
 }
 

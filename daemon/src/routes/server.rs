@@ -152,10 +152,7 @@ fn router(app: App) -> Router {
         CREATE_NETWORK_ENDPOINT => |app, request| app.create_endpoint(request.endpoint, Some(&request.network)).await,
         SET_ENDPOINT_OPTIONS => |app, options| app.attachments.set_options(options).await,
         FRONTS_DOCKER_RESOLVER => |app, ()| Ok(app.reporter.fronts_docker_resolver().await),
-        NETWORK_IPV6_ADDRESSES => |app, ()| {
-            let remote = app.control.read(|plane, _now| plane.remote_address_pairs()).await?;
-            Ok([app.attachments.records().address_pairs(), remote].concat())
-        },
+        NETWORK_IPV6_ADDRESSES => |app, ()| app.reporter.policies.address_pairs().await,
         MAKE_ROOM => |app, request| app.attachments.make_room(request).await,
         JOIN_ENDPOINT => |app, request| app.join_endpoint(request).await,
         ABANDON_ENDPOINT => |app, request| app.attachments.abandon(&request.container).await,
