@@ -12,6 +12,8 @@ pub use crate::compat::dns;
 use crate::tables::rule::{ACCEPT, DROP, End, Ip, PROTOCOL, Statement, to_port};
 use crate::tables::{self, Chain, ChainKind, GuestTable, GuestTables, HeldTable, Hook, Table, TableError};
 
+mod own_proxy;
+
 /// Usual priority of destination NAT
 const DSTNAT: i32 = -100;
 const DOMAIN_PORT: u16 = 53;
@@ -62,12 +64,14 @@ pub fn dns_queries(server: Ipv4Addr, udp: u16, tcp: u16) -> Result<(), TableErro
 pub fn before_docker(to: Redirection, exempt: Ipv4Addr) -> Result<HeldTable, TableError> {
     let server = to.server.into();
     // All other packets of the container end at the first rule.
-    let mut queries = vec![vec![Ip::V4.destination().is_outside(LOOPBACK), ACCEPT]];
-    let mut replies = vec![vec![Ip::V4.source().is_not(&server), ACCEPT]];
+    let mut queries = vec![vec![Ip::V4.destination().is_not(&server), ACCEPT]];
+    queries.extend(own_proxy::pass_its_queries());
+    let mut replies = vec![vec![Ip::V4.source().is_outside(LOOPBACK), ACCEPT]];
+    replies.extend(own_proxy::notice(to, exempt.into()));
+    replies.push(vec![Ip::V4.source().is_not(&server), ACCEPT]);
     let mut kept = Vec::new();
     for (protocol, port) in [(PortProtocol::Udp, to.udp), (PortProtocol::Tcp, to.tcp)] {
         queries.push(vec![
-            Ip::V4.destination().is(&server),
             Ip::V4.source().is_not(&exempt.into()),
             to_port(protocol, DOMAIN_PORT),
             Statement::SetPort(End::Destination, port),
@@ -85,7 +89,7 @@ pub fn before_docker(to: Redirection, exempt: Ipv4Addr) -> Result<HeldTable, Tab
             ACCEPT,
         ]);
     }
-    let mut table = Table::default()
+    let mut table = own_proxy::sets()
         .with_chain(ChainKind::Filter, Hook::Output, RAW, queries)
         .with_chain(ChainKind::Filter, Hook::Postrouting, AFTER_NAT, replies);
     let kept = Chain::base(ChainKind::Nat, Hook::Output, DSTNAT - 1, kept);

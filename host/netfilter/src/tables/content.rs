@@ -88,6 +88,7 @@ pub(crate) struct Set {
 pub(super) enum Key {
     Address(Ip),
     Port,
+    User,
     Device,
     Mac,
     EtherType,
@@ -411,6 +412,14 @@ impl Set {
             },
             [],
         )
+    }
+
+    /// Like [`Self::recent`], for the ids of users
+    pub(crate) fn recent_users(size: u32, seconds: u32) -> Self {
+        Self {
+            key: Key::User,
+            ..Self::recent(Ip::V4, size, seconds)
+        }
     }
 
     /// Like [`Self::recent`], for pairs of addresses

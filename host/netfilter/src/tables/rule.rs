@@ -42,6 +42,8 @@ pub(crate) const VXLAN_FLAGS: Field<u32> = Field::of(Source::VxlanFlags);
 pub(crate) const CONNECTION_PROTOCOL: Field<u8> = Field::of(Source::ConnectionProtocol);
 /// Port on which the server of a connection listens, after any translation
 pub(crate) const SERVER_PORT: Field<u16> = Field::of(Source::ServerPort);
+/// User id of the socket that sends a packet; a rule ends here for the kernel's own packets
+pub(crate) const USER: Field<u32> = Field::of(Source::User);
 
 /// The bit of a MAC address that makes it one of broadcast or multicast
 pub(crate) const GROUP_BIT: Mac = Mac::new([1, 0, 0, 0, 0, 0]);
@@ -94,6 +96,7 @@ const DESTINATION_IS_TRANSLATED: HostOrder = HostOrder(1 << 5);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Source {
     Mark,
+    User,
     InputIndex,
     InputType,
     InputDevice,
@@ -166,7 +169,9 @@ pub(crate) enum Statement {
     },
     /// Adds the value of the source to a named set, or renews it there
     Record(Source, &'static str),
-    /// The same for the values of two sources
+    /// Removes the value of the source from a named set
+    Forget(Source, &'static str),
+    /// Like [`Self::Record`], for the values of two sources
     RecordPair([Source; 2], &'static str),
     /// Removes the values of two sources from a named set
     ForgetPair([Source; 2], &'static str),
@@ -386,6 +391,10 @@ impl<T: Constant> Field<T> {
         Statement::Record(self.0, set)
     }
 
+    pub(crate) const fn forget_in(self, set: &'static str) -> Statement {
+        Statement::Forget(self.0, set)
+    }
+
     pub(crate) const fn with_other_record_in(self, other: Self, set: &'static str) -> Statement {
         Statement::RecordPair([self.0, other.0], set)
     }
@@ -481,6 +490,11 @@ pub(crate) fn is_ipv6() -> Statement {
 
 pub(super) fn has_mark(mark: u32) -> Statement {
     Field::of(Source::Mark).is(&HostOrder(mark))
+}
+
+/// Passes if the socket that sends a packet belongs to another user than root
+pub(crate) fn is_not_from_root() -> Statement {
+    Field::of(Source::User).is_not(&HostOrder(0))
 }
 
 /// Passes if the mark of the packet or of its connection has one of these bits

@@ -170,6 +170,8 @@ impl Site {
         self.finds("direct", hostname.trim(), database)?;
         self.shows_networks(hostname.trim(), database)?;
         self.why_resolves(other, hostname.trim())?;
+        self.behind_own_proxy(database)
+            .context("a container redirects its queries to its own proxy")?;
         direct
             .output(&["run", "--rm", "--net=shop", IMAGE, "ping", "-c1", "-W20", "db"])
             .context("as the first instruction")?;
@@ -230,6 +232,44 @@ impl Site {
             Ok(!self.docker.host().ctl(&["ps"])?.contains("attached"))
         })
         .map(drop)
+    }
+
+    /// As in a service mesh, a proxy gets the queries of all other users, and asks Docker's resolver for most names
+    fn behind_own_proxy(&self, database: Ipv4Addr) -> Result<()> {
+        let direct = self.docker.direct();
+        for (container, transport, protocol, user) in [
+            ("by-udp", "+notcp", "udp", "--user=1000"),
+            ("by-tcp", "+tcp", "tcp", "--user=0"),
+        ] {
+            self.start_with(&direct, container, &["--net=shop"])?;
+            // It opens its port as root, and asks as its own user.
+            let proxy = "mkdir -p /etc; echo proxy:x:5678:5678::/:/bin/sh >>/etc/passwd
+                /usr/sbin/dnsmasq --conf-file=/dev/null --pid-file --user=proxy --group= --no-resolv --no-hosts \
+                --log-facility=/dev/null --port=15053 --server=127.0.0.11 --address=/svc.mesh/240.0.0.1";
+            direct.exec(container, &["/bin/sh", "-c", proxy])?;
+            self.finds(container, "db", database)?;
+            self.docker.sh(&format!(
+                "nsenter --target={} --net nft 'add table ip mesh
+                    add chain ip mesh output {{ type nat hook output priority -150; }}
+                    add rule ip mesh output ip daddr 127.0.0.11 {protocol} dport 53 skuid != 5678 dnat to 127.0.0.1:15053'",
+                direct.pid(container)?
+            ))?;
+            // Each name gets one attempt, since the very first lookup has to succeed.
+            let dig = format!("/usr/bin/dig +short +tries=1 +timeout=12 {transport} $0");
+            for (name, address) in [
+                ("svc.mesh", Ipv4Addr::new(240, 0, 0, 1)),
+                ("www.example.test", WWW),
+                ("db", database),
+                ("direct", address_on(&self.docker, "direct", "shop")?),
+            ] {
+                let found = direct.output(&["exec", user, container, "/bin/sh", "-c", &dig, name])?;
+                ensure!(
+                    found.trim() == address.to_string(),
+                    "{container} finds {found:?} for {name}"
+                );
+            }
+        }
+        direct.remove(&["by-udp", "by-tcp"])
     }
 
     /// Lists name the network of `db`, and show its default hostname only on request

@@ -276,6 +276,7 @@ fn describe_key(key: Key, has_pairs: bool) -> [SetAttribute; 3] {
     const TYPE_ETHERTYPE: u32 = 10;
     const TYPE_INET_PROTOCOL: u32 = 12;
     const TYPE_INET_SERVICE: u32 = 13;
+    const TYPE_UID: u32 = 24;
     const TYPE_IFNAME: u32 = 41;
     const TYPE_BITS: u32 = 6;
     const BYTEORDER_INVALID: u32 = 0;
@@ -310,6 +311,7 @@ fn describe_key(key: Key, has_pairs: bool) -> [SetAttribute; 3] {
             (kind, ip.either(12, 24), BYTEORDER_INVALID)
         }
         Key::Port => (TYPE_INET_SERVICE, 2, BYTEORDER_BIG_ENDIAN),
+        Key::User => (TYPE_UID, 4, BYTEORDER_HOST_ENDIAN),
         Key::Device => (TYPE_IFNAME, libc::IFNAMSIZ as u32, BYTEORDER_HOST_ENDIAN),
     };
     let (kind, length, order) = match has_pairs {

@@ -88,6 +88,7 @@ impl Program {
                 self.other("log", [group].into_iter().chain(prefix));
             }
             Statement::Record(source, set) => self.record(&[*source], set)?,
+            Statement::Forget(source, set) => self.change_set(&[*source], set, NFT_DYNSET_OP_DELETE)?,
             Statement::RecordPair(sources, set) => self.record(sources, set)?,
             Statement::ForgetPair(sources, set) => self.change_set(sources, set, NFT_DYNSET_OP_DELETE)?,
             Statement::SetDestination(mac) => {
@@ -398,6 +399,7 @@ fn header_of(source: Source, family: Family) -> Option<(Source, Vec<u8>)> {
         Source::HopLimit => header_of(Source::Address(End::Source, Ip::V6), family),
         Source::Icmpv6Type | Source::Target | Source::TargetSuffix => Some(protocol(libc::IPPROTO_ICMPV6)),
         Source::Mark
+        | Source::User
         | Source::InputIndex
         | Source::InputType
         | Source::InputDevice
@@ -428,6 +430,7 @@ fn load_of(source: Source, family: Family) -> Load {
     let transport = |offset| Load::Payload(libc::NFT_PAYLOAD_TRANSPORT_HEADER, offset);
     match source {
         Source::Mark => Load::Meta(MetaKey::Mark),
+        Source::User => Load::Meta(MetaKey::from(libc::NFT_META_SKUID as u32)),
         Source::InputIndex => Load::Meta(MetaKey::Iif),
         Source::InputType => Load::Meta(MetaKey::Other(libc::NFT_META_IIFTYPE as u32)),
         Source::InputDevice => Load::Meta(MetaKey::Iifname),
@@ -493,6 +496,7 @@ fn length_of(source: Source) -> usize {
         | Source::ServerPort => 2,
         Source::Vni => 3,
         Source::Mark
+        | Source::User
         | Source::InputIndex
         | Source::ArpSenderAddress
         | Source::RouteType(_)
