@@ -2,10 +2,12 @@
 
 use std::io::{Read as _, Write as _};
 use std::net::{IpAddr, TcpListener, TcpStream};
+use std::time::Duration;
 
 use anyhow::Result;
 use lab::namespace::Namespace;
 use lab::topology::{Container, Host, Lab};
+use lab::wait::{Look, wait_for};
 use nix::sys::socket::{setsockopt, sockopt};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -20,6 +22,8 @@ pub(super) const POLICIES: usize = 1000;
 /// Number of pairs of networks; equal ones differ by some percent for as long as they exist
 const PAIRS: usize = 7;
 const TURNS: usize = 41;
+/// Time for a host to be healthy after its first policies
+const RECOVERY: Duration = Duration::from_secs(60);
 
 /// Times of a path, relative to those of another
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
@@ -101,7 +105,11 @@ pub(crate) fn apply(host: &Host, policies: impl Iterator<Item = Value>) -> Resul
     )?;
     host.ctl(&["policy", "apply", "-f", &file.to_string_lossy()])?;
     // A host that cannot write all rules does other work than a healthy one.
-    host.ctl(&["status", "--check"]).map(drop)
+    // Hosts that share this machine miss heartbeats while they all write their first rules.
+    wait_for("the host is healthy", RECOVERY, || {
+        host.ctl(&["status", "--check"]).map(Look::Done)
+    })
+    .map(drop)
 }
 
 /// Returns the times of the first path, relative to those of the second; they take turns
