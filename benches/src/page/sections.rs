@@ -128,7 +128,7 @@ pub(super) const SECTIONS: [Section; 9] = [
 ];
 
 /// Shapes of the first table, real applications first
-const SHAPES: [&str; 23] = [
+const SHAPES: [&str; 24] = [
     "iperf",
     "iperf-8",
     "nginx",
@@ -140,6 +140,7 @@ const SHAPES: [&str; 23] = [
     OF_OLDEST_KERNEL,
     "pool-blocklist",
     "pool-churn",
+    "pool-domains",
     "published",
     "masquerading",
     "local",
@@ -167,6 +168,7 @@ has 40 containers and tracks connections, as it would with Docker or Kubernetes.
 - *Unaccelerated* means without [the accelerator](paths.md#the-accelerator), as before Linux 6.1.
 - A connection in a pool makes ten requests a second, of 64 bytes unless the row has a size. With *churn*, a container
   starts and a Service changes every second. A *blocklist* is a set of nftables whose elements expire.
+  With *new addresses*, another container gets five a second for a domain that its policy lists.
 - The rows of iperf3 have the cost of a byte.";
 
 const PATHS: &str = "\
