@@ -13,7 +13,7 @@ use lab::topology::{ETHERNET, Host, Lab};
 use lab::wait::{PATIENCE, scaled};
 use lab::weave::launch_mesh;
 
-use super::workloads::{Workloads, describe_pods, only_open_port};
+use super::workloads::{Workloads, describe_pods, give_own_ports, only_open_port};
 use super::{ATTEMPT, OPEN_PORT, Wire, ctl, eventually, wait_code, wait_listed};
 use crate::policies::{apply, policy};
 use crate::scenario::Scenario;
@@ -93,6 +93,7 @@ fn act(lab: &mut Lab, wire: Wire) -> Result<()> {
         .direct()
         .exec("proxy", &["readlink", "/proc/self/ns/net"])?;
     let of_docker = worker.namespace().adopt_printed("proxy", &link)?;
+    give_own_ports(&of_docker)?;
     let sessions = [
         Session::open(&of_worker.pod, address)?,
         Session::open(&of_docker, address)?,

@@ -1,5 +1,7 @@
 //! The containers and pods that use advertised routes.
 
+use std::sync::atomic::{AtomicU16, Ordering};
+
 use anyhow::Result;
 use api::routes::{DESCRIBE_PODS, UPDATE_CLUSTER};
 use lab::namespace::Namespace;
@@ -9,6 +11,11 @@ use serde_json::{Value, json};
 
 use super::OPEN_PORT;
 use crate::cni::Runtime;
+
+/// The clients' ranges of source ports; they lie below the kernel's default, which all other containers have
+const FIRST_CLIENT_PORT: u16 = 2000;
+const PORTS_PER_CLIENT: u16 = 1000;
+const PORT_RANGES: u16 = 30;
 
 /// A container and a pod of one app
 pub(super) struct Workloads {
@@ -28,15 +35,28 @@ impl Workloads {
             ..Runtime::new(host)?
         };
         runtime.ok("ADD", (&pod, "eth0"), &json!({}))?;
-        Ok(Self {
+        let workloads = Self {
             container: container.namespace().clone(),
             pod: pod.namespace().clone(),
-        })
+        };
+        workloads.both().into_iter().try_for_each(give_own_ports)?;
+        Ok(workloads)
     }
 
     pub(super) const fn both(&self) -> [&Namespace; 2] {
         [&self.container, &self.pod]
     }
+}
+
+/// Gives a client source ports that no other client of the scenario uses
+///
+/// A router replaces a port that another client has used lately, and such a connection does not survive a failover.
+pub(super) fn give_own_ports(client: &Namespace) -> Result<()> {
+    static CLIENTS: AtomicU16 = AtomicU16::new(0);
+    let range = CLIENTS.fetch_add(1, Ordering::Relaxed) % PORT_RANGES;
+    let first = FIRST_CLIENT_PORT + range * PORTS_PER_CLIENT;
+    let last = first + PORTS_PER_CLIENT - 1;
+    client.sysctl("ipv4/ip_local_port_range", &format!("{first} {last}"))
 }
 
 /// Tells weaved about its pods and their policy, in place of weave-kube
