@@ -20,7 +20,7 @@ use super::two_hosts;
 use crate::scenario::Scenario;
 
 /// Time limit for hundreds of external tests, run twice
-const HOURS: Duration = Duration::from_secs(1800);
+const HOURS: Duration = Duration::from_secs(3600);
 
 pub(crate) const ALL: Scenario = Scenario::new(
     "docker-py",
@@ -37,9 +37,9 @@ const SUITE: &str = "docker-py/root";
 const PLUGIN: &str = include_str!("../../docker-py/plugin.py");
 const NOT_RUN: &str = include_str!("../../docker-py/not-run.txt");
 
-/// Time limits of one test, and of all
+/// Time limits of one test, and of all; beside the other scenarios of their part, all take 20 minutes on two cores
 const TEST_LIMIT: &str = "--timeout=60";
-const SUITE_LIMIT: Duration = Duration::from_secs(1500);
+const SUITE_LIMIT: Duration = Duration::from_secs(3000);
 
 /// Images of the tests, and their default programs
 const IMAGES: [(&str, &str); 4] = [
