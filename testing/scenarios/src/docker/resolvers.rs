@@ -7,6 +7,7 @@ use std::net::Ipv4Addr;
 use anyhow::{Context as _, Result, ensure};
 use lab::command::run_here;
 use lab::docker::{Client, Docker, IMAGE};
+use lab::requirement::is_kernel_before;
 use lab::topology::Lab;
 use lab::wait::{Look, wait_for, wait_until};
 use lab::weave::{Launch, MEETING, usual_path};
@@ -222,9 +223,15 @@ impl Site {
         dig("direct", "db", database.to_string())?;
 
         self.docker.host().kill_weaved()?;
-        dig("direct", "www.example.test", WWW.to_string()).context("weaved is killed")?;
-        self.finds("usual", "www.example.test", WWW)
-            .context("weaved is killed")?;
+        if is_kernel_before([5, 13]) {
+            println!(
+                "no lookups after the crash: this kernel cannot remove the redirection when weaved ends"
+            );
+        } else {
+            dig("direct", "www.example.test", WWW.to_string()).context("weaved is killed")?;
+            self.finds("usual", "www.example.test", WWW)
+                .context("weaved is killed")?;
+        }
         self.docker.host().launch(&Launch::plain().peer(self.peer))?;
         dig("direct", "db", database.to_string()).context("weaved has restarted")?;
         direct.remove(&["own", "direct", "later", "attached"])?;
