@@ -173,9 +173,18 @@ pub(super) fn second_bridge(lab: &mut Lab) -> Result<()> {
         ),
     )?;
     for container in [one, other] {
+        // An unlimited storm would take the guest's only CPU from both daemons. This is 3,000 ARP requests a second.
         sh(
             container,
-            "ip link add loop up type bridge; ip link set cable up master loop; ip link set ethwe master loop",
+            "tc qdisc add dev cable root tbf rate 1mbit burst 4kb latency 1s",
+        )?;
+        // Without IPv6 and snooping, no multicast takes a share of that rate.
+        container.sysctl("ipv6/conf/all/disable_ipv6", "1")?;
+        sh(
+            container,
+            "ip link add loop up type bridge mcast_snooping 0
+            ip link set cable up master loop
+            ip link set ethwe master loop",
         )?;
     }
     // The next packet needs a broadcast.

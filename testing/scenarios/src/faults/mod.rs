@@ -125,7 +125,7 @@ pub(crate) const SLOW: &[Scenario] = &[
     ),
 ];
 
-/// Its storm takes a whole CPU from parallel scenarios
+/// Its storm takes CPU time from parallel scenarios
 pub(crate) const LOOP: Scenario = fault(
     "fault-loop",
     "two containers bridge the network a second time",
